@@ -43,7 +43,7 @@ sed -z 's/\n  hint: /; /g' messages > remarks
 sed -n 's/^# line \([0-9]*\):.*/\1/p; s/^name: //p' schedules.yaml | paste -d ' ' - - | sort -k 2 > names
 # The agenda lists at most 24 runs of a schedule one by one.
 for ((time = from; time < until; time += 1200)); do
-    "$program" agenda --from schedules.yaml --after "$(date -u -d "@$time" +%FT%TZ)" --for 20m -o jsonl
+    "$program" agenda -f schedules.yaml --from "$(date -u -d "@$time" +%FT%TZ)" --for 20m -o jsonl
 done | sed 's/.*"scheduled_at":"\(.\{16\}\).*"schedule":"default.\([^"]*\)".*/\2 \1/' | sort > agenda
 join -1 2 -o 2.2,1.1 names agenda | sort > campanile
 

@@ -204,6 +204,14 @@ impl Cluster {
         command
     }
 
+    /// Like [`Cluster::command`], with one node as the only endpoint.
+    pub fn command_at(&self, node: usize, arguments: &[&str]) -> Command {
+        let mut command = binary::command(&self.options.binary, arguments);
+        command.arg("--endpoint").arg(self.url(node));
+        command.arg("--token-file").arg(self.token_file());
+        command
+    }
+
     /// Repeats a [`Cluster::command`] until its output is accepted, and returns that output. Commands that ask the
     /// other nodes wait for them for only a second, which a busy machine can exceed. Panics at the deadline.
     pub async fn wait_for_command(

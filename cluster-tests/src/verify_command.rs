@@ -29,8 +29,7 @@ pub async fn verify_every_ledger(cluster: &Cluster, until: Timestamp) -> Result<
     let until = timestamp_text(until);
     let mut outputs = Vec::new();
     for node in cluster.node_numbers() {
-        let url = cluster.url(node);
-        let command = cluster.command(&["verify", "--server", &url, "--until", &until, "-o", "json"]);
+        let command = cluster.command_at(node, &["verify", "--only", "--until", &until, "-o", "json"]);
         outputs.push(verify(format!("node {node}"), command).await?);
     }
     let folder = tempfile::tempdir().context("a folder for the export")?;

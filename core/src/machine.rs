@@ -8,7 +8,7 @@
 //! # The life of a firing
 //!
 //! A tick (`decide`, `timers`, `follow_up`), a user (`manual`, `backfill`) or a ping asks for a firing. `start` creates
-//! it, unless the overlap rule, a limit or the lack of workers refuses it. It then is in one [`Phase`] at a time:
+//! it, unless [`crate::query::admission`] refuses it. It then is in one [`Phase`] at a time:
 //!
 //! ```text
 //!                                 start
@@ -26,15 +26,15 @@
 //!              extend_lease ┌─▶│         │───────────────────────┘
 //!                           └──└─────────┘
 //! ```
-//! The arrows are the functions of `phase`. With `overlap: auto`, `block` returns a firing that is about to start to
-//! `Blocked` if another one has taken its `lock`, and `unblock` makes it `Waiting` if it has had an attempt.
+//! The arrows are the functions of `phase`. `block` returns a firing that is about to start to `Blocked` if another one
+//! holds its job by then (`release`), and `unblock` makes it `Waiting` if it has had an attempt.
 //! A pause can also hold a firing that does not run; that keeps its phase.
 //! [`crate::query::hold`] has all reasons to wait. Times and timers can wait before they have a firing (`defer`).
 //!
 //! | it ends, in `finish` | from | as |
 //! |---|---|---|
 //! | after its last attempt (`settle`) | `Running` | `succeeded`, `failed`, `timed_out`, `cancelled` or `unknown` |
-//! | by the late report of a worker (`late_report`) | `Waiting` | `succeeded` or `failed` |
+//! | by the late report of a worker (`late_report`) | `Waiting` or `Blocked` | `succeeded` or `failed` |
 //! | because it did not start in time (`settle`) | any other than `Running` | `timed_out`; `failed` without a ping |
 //! | by a user, a newer firing, `catch_up` or a deletion | any | `cancelled` |
 //! | because it may have run before a restore (`restore`) | any | `unknown` or `cancelled` |
@@ -67,11 +67,9 @@ mod join;
 mod late_report;
 mod lease;
 mod lifecycle;
-mod lock;
 mod maintenance;
 mod manual;
 mod namespace;
-mod overlap;
 mod phase;
 mod ping;
 mod queue;
@@ -79,6 +77,8 @@ mod queue;
 pub mod recreate;
 mod release;
 mod rename;
+mod replay_admission;
+mod replay_lock;
 mod restore;
 mod retention;
 mod schedule;

@@ -25,7 +25,7 @@ use crate::machine::command::{Decision, OnTime, PauseEnd, Tick};
 use crate::model::definition::{CatchUp, Definition, FAILOVER_GRACE, Jitter, Overlap};
 use crate::model::firing::MayHaveRun;
 use crate::model::schedule::{Schedule, ScheduleState};
-use crate::primitives::format::{Gate, Since};
+use crate::primitives::format::Since;
 use crate::primitives::id::{LogIndex, ScheduleUid};
 use crate::primitives::mutant::{self, Mutant};
 use crate::primitives::time::{Span, Timestamp};
@@ -135,7 +135,7 @@ impl Planner {
 
     fn empty_tick(&self, state: &MachineState) -> Tick {
         let grace = self.options.failover_grace;
-        let is_new = state.has(Gate::OneGrace) && state.failover_grace() != grace;
+        let is_new = state.failover_grace() != grace;
         Tick { rules_at: state.rules_at(), failover_grace: Since(is_new.then_some(grace)), ..Tick::default() }
     }
 

@@ -1,13 +1,15 @@
 //! Read-only questions about the replicated state.
 //!
 //! This file finds the work that is due, and lists schedules and backfills. The submodules answer the larger questions:
+//! what becomes of a new firing ([`admission`]), which firing waits for which ([`blocking`]),
 //! why work waits ([`hold`]), whether it gets done ([`health`]), what to run again after a failure ([`repair`]),
 //! when a dependent schedule can start ([`start_estimate`]), which application runs a schedule ([`owner`]),
 //! whether a worker can run it ([`worker`]), and which webhooks of a queue a node sends next ([`webhooks`]).
 
+pub mod admission;
+pub mod blocking;
 pub mod health;
 pub mod hold;
-pub mod lock;
 pub mod owner;
 pub mod repair;
 pub mod start_estimate;

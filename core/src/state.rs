@@ -44,7 +44,7 @@ use crate::collections::fair_share::{Named, Recent, TableQuota};
 use crate::model::backfill::Backfill;
 use crate::model::definition::FAILOVER_GRACE;
 use crate::model::definition::{Definition, ScheduleName, Target};
-use crate::model::firing::{Firing, FiringId};
+use crate::model::firing::{Firing, FiringId, StartRules};
 use crate::model::follow_up::FollowUps;
 use crate::model::idempotency::{IdempotencyCache, KeyPools, RequestMeta};
 use crate::model::identities::Identities;
@@ -57,8 +57,8 @@ use crate::model::secret::Secret;
 use crate::model::task::{Callers, FormerNames, TaskIndex};
 use crate::model::timer::TimerSet;
 use crate::model::token::Token;
+use crate::primitives::format::Since;
 use crate::primitives::format::{FormatVersion, ReplayGate};
-use crate::primitives::format::{Gate, Since};
 use crate::primitives::id::{BackfillId, Epoch, LogIndex, NodeId, RerunNumber, ScheduleUid, Term};
 use crate::primitives::mutant::{self, Mutant};
 use crate::primitives::time::Span;
@@ -392,14 +392,18 @@ impl MachineState {
         // The value with which the logs before `OneGrace` were written.
         const REPLACE_AFTER: Span = Span::from_secs(8);
         let configured = self.failover_grace.unwrap_or(FAILOVER_GRACE);
-        if self.has(Gate::OneGrace) { configured } else { REPLACE_AFTER }
+        if self.has(ReplayGate::OneGrace) { configured } else { REPLACE_AFTER }
     }
 
     /// Returns how long `catch_up` lets a run wait to start, unless its window is shorter.
     pub fn queue_grace(&self) -> Span {
         // The value with which the logs before `OneGrace` were written.
         const QUEUE_GRACE: Span = Span::from_secs(60);
-        if self.has(Gate::OneGrace) { self.failover_grace() } else { QUEUE_GRACE }
+        if self.has(ReplayGate::OneGrace) { self.failover_grace() } else { QUEUE_GRACE }
+    }
+
+    pub(crate) fn start_rules(&self) -> StartRules {
+        StartRules { grace: self.queue_grace(), format: self.format_level }
     }
 
     /// Returns the permanent workers, and the schedules that wait for a worker.

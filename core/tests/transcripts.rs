@@ -5,6 +5,7 @@
 mod backlog_health;
 mod bug_reports;
 mod hold_pairs;
+mod incremental;
 mod overlap_rules;
 mod queue_parity;
 mod random;

@@ -18,7 +18,8 @@ with Lab() as lab:
         timer = lab.write("a.timer", f"[Timer]\nOnCalendar={event}\n")
         imported = lab.campanile("import", "systemd", timer, "--strict")
         pattern, zone = (re.search(f"{key}: (.*)", imported)[1].strip("'\"") for key in ["cron", "time_zone"])
-        after = f"--after={AFTER.replace(' ', 'T')}Z"
+        # systemd leaves out the base time itself.
+        after = f"--from={AFTER.replace(' ', 'T')}.001Z"
         ours = json.loads(lab.campanile("explain", pattern, "--tz", zone, after, "--count=20", "-o", "json"))["next"]
         arguments = ["calendar", event, "--iterations=20", f"--base-time={AFTER} UTC"]
         theirs = lab.run("systemd-analyze", *arguments, env={"TZ": "UTC"})

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use campanile_core::primitives::format::FormatVersion;
 
 /// The versions whose files in `data/` never change.
-const RELEASED: [FormatVersion; 7] = [
+const RELEASED: [FormatVersion; 8] = [
     FormatVersion(4),
     FormatVersion(5),
     FormatVersion(6),
@@ -18,6 +18,7 @@ const RELEASED: [FormatVersion; 7] = [
     FormatVersion(8),
     FormatVersion(9),
     FormatVersion(10),
+    FormatVersion(11),
 ];
 
 fn data_file(version: FormatVersion, name: &str) -> PathBuf {

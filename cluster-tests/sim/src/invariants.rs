@@ -20,6 +20,7 @@ mod durable_settles;
 mod durable_writes;
 mod effect_once;
 mod exclusive_attempts;
+mod exclusive_runs;
 mod firing_ends_once;
 mod firing_order;
 mod freezes_hold;
@@ -183,7 +184,7 @@ pub fn with(bounds: Bounds) -> Vec<Box<dyn Invariant>> {
         Box::new(at_least_once::AtLeastOnce::default()),
         Box::new(at_most_once::AtMostOnce::default()),
         Box::new(defaults::CommandsStartOnce),
-        Box::new(defaults::NoRunBesideItself),
+        Box::new(exclusive_runs::ExclusiveRuns::default()),
         Box::new(defaults::LastTimeRuns),
         Box::new(defaults::FailuresSkipNothing::default()),
         Box::new(leased_jobs_start::LeasedJobsStart::new(bounds)),

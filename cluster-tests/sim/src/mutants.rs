@@ -30,9 +30,10 @@ pub const fn expected(mutant: Mutant) -> Option<&'static str> {
         Mutant::RetryIgnoresWorker => "a bad worker fails no job",
         Mutant::AskAgainDropsKey | Mutant::LateBatchLeases => "a job of a live worker starts once",
         Mutant::LostCommandRetried => "no command starts twice",
-        Mutant::AutoTakesNoLock => "a job does not run beside itself",
+        Mutant::AutoTakesNoLock | Mutant::LongRunReleasesJob | Mutant::TriggerRunsBeside => {
+            "a job does not run beside itself"
+        }
         Mutant::LatestRunExpires => "the last time of a job runs",
-        Mutant::SilentRunKeepsLock => "a single failure skips no run",
         Mutant::LeaderRestore => "one entry per term and index",
         Mutant::LocalClockInApply | Mutant::RetryWaitInMemory => "replicas agree at every index",
         Mutant::AcknowledgedBeforeSync => NO_LOG_GOES_BACK,
@@ -48,6 +49,9 @@ pub const fn expected(mutant: Mutant) -> Option<&'static str> {
         | Mutant::PayloadsNotCounted
         | Mutant::StallCancelsQueued
         | Mutant::PausedTimesUnrecorded
+        | Mutant::WaitingRunHoldsJob
+        | Mutant::MergeBeforeAdmission
+        | Mutant::OvertakenSuccessDropped
         | Mutant::FollowUpByName => return None,
     })
 }
@@ -112,7 +116,7 @@ mod tests {
 
     #[test]
     fn mutants_are_selected_by_name() {
-        assert_eq!(named("all"), Ok([&Mutant::ALL[..20], &Mutant::ALL[30..]].concat()));
+        assert_eq!(named("all"), Ok([&Mutant::ALL[..20], &Mutant::ALL[30..35]].concat()));
         let two = vec![Mutant::LeaderRestore, Mutant::NoEpochCheck];
         assert_eq!(named("leader-restore no-epoch-check"), Ok(two));
         assert!(named("leader-restore typo").is_err_and(|why| why.contains("no mutant typo")));

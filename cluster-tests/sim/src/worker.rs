@@ -67,7 +67,7 @@ pub const REAL_WORKERS: [RealWorker; 8] = {
         RealWorker { name: "shared", queue: names::QUEUES[1], ttl: Some(6), ..fixed },
         RealWorker { name: "killed", queue: names::QUEUES[0], ttl: Some(5), is_killed: true, ..fixed },
         steady,
-        RealWorker { name: "failing", has_faulty_link: true, is_killed: true, ..steady },
+        RealWorker { name: plain::FAILING_WORKER, has_faulty_link: true, is_killed: true, ..steady },
         RealWorker { name: "late", queue: plain::LATE_QUEUE, ..steady },
     ]
 };
@@ -112,7 +112,9 @@ impl RealWorker {
     async fn run_process(self, number: usize, mut rng: Rng, api_network: &ApiNetwork, phases: &Phases) {
         let faulty_until =
             if self.has_faulty_link { phases.quiet_from.saturating_sub(LINKS_HEAL_BEFORE) } else { 0 };
-        let host = WorkerHost::new(number, api_network.clone(), rng.fork(), faulty_until);
+        // A worker with a long lease is away for up to half of it.
+        let longest_partition = self.ttl.map_or(0, |ttl| ttl * 500).max(21_000);
+        let host = WorkerHost::new(number, api_network.clone(), rng.fork(), faulty_until, longest_partition);
         let partitions =
             host.partitions().iter().map(|partition| (self.name, partition.start, partition.end));
         api_network.history().partitions.extend(partitions);

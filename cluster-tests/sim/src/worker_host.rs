@@ -47,12 +47,18 @@ enum LinkFault {
 }
 
 impl WorkerHost {
-    pub(super) fn new(client: usize, api_network: ApiNetwork, mut rng: Rng, faulty_until: SimMillis) -> Self {
+    pub(super) fn new(
+        client: usize,
+        api_network: ApiNetwork,
+        mut rng: Rng,
+        faulty_until: SimMillis,
+        longest_partition: SimMillis,
+    ) -> Self {
         let mut partitions = Vec::new();
         let mut from = api_network.moment();
         loop {
             from += 5_000 + rng.below(90_000);
-            let to = from + 1_000 + rng.below(20_000);
+            let to = from + 1_000 + rng.below(longest_partition - 1_000);
             if to >= faulty_until {
                 break;
             }

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used)]
 
+pub mod exclusion;
 pub mod files;
 pub mod fixed_delay;
 pub mod leader;

@@ -50,7 +50,7 @@ async fn a_leader_that_has_skipped_entries_is_reported_until_a_third_node_outvot
     let cluster = &mut site.cluster;
     for node in [wrong, correct] {
         wait_for_metric(cluster, node, "campanile_ledger_mismatches 1").await;
-        let verified = run_to_end(cluster.command(&["verify", "--server", &cluster.url(node)]));
+        let verified = run_to_end(cluster.command_at(node, &["verify", "--only"]));
         assert!(verified.code == Some(1) && verified.stdout.contains("the ledgers of"), "{verified}");
     }
     let file = cluster.token_file().with_file_name("backup");

@@ -63,6 +63,11 @@ impl FairSemaphore {
     /// If none is available to it.
     pub fn acquire(&mut self, namespace: &Arc<str>) {
         assert!(self.available(namespace) > 0, "a namespace takes more than its share");
+        self.acquire_unchecked(namespace);
+    }
+
+    /// Gives a permit to a namespace, also if none is available to it.
+    pub fn acquire_unchecked(&mut self, namespace: &Arc<str>) {
         self.taken += 1;
         *self.held.entry(namespace.clone()).or_default() += 1;
     }

@@ -238,6 +238,11 @@ impl<T: Keyed + Clone> Recent<T> {
         Some(&self.entries[&self.number_of(key)?].0)
     }
 
+    /// Returns the entry with this key or the next higher one.
+    pub(crate) fn first_from(&self, key: T::Key) -> Option<&T> {
+        Some(&self.entries[&self.by_key.get_next(&(key, 0))?.1].0)
+    }
+
     /// Adds an entry, and returns the one that was evicted for it.
     pub(crate) fn insert(&mut self, entry: T, tenant: &str, quota: TableQuota) -> Option<T> {
         let mut evicted = None;

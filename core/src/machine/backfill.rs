@@ -18,7 +18,7 @@ use crate::model::firing::{FiringId, FiringKind};
 use crate::model::idempotency::{Precondition, RequestMeta};
 use crate::model::reply::{Rejection, Reply};
 use crate::model::schedule::ScheduleVersion;
-use crate::primitives::format::Gate;
+use crate::primitives::format::ReplayGate;
 use crate::primitives::id::{BackfillId, LogIndex, RerunNumber, Revision, ScheduleUid};
 use crate::primitives::time::{Span, Timestamp};
 
@@ -202,7 +202,7 @@ fn fire(cx: &mut ApplyContext<'_>, id: BackfillId, scheduled_at: Timestamp, run:
     let (uid, mode) = (backfill.uid, backfill.plan.overlap);
     let firing = FiringId { uid, scheduled_at, run };
     // A schedule with `deliver: every_worker` has no backfills, so this is one firing.
-    if start::admit_and_start(cx, NewFiring::new(firing, FiringKind::Backfill(id)), mode).is_err() {
+    if start::admit_and_start(cx, &NewFiring::new(firing, FiringKind::Backfill(id)), mode).is_err() {
         cx.state.change_backfill(id, |backfill| backfill.skipped += 1);
         return;
     }
@@ -213,7 +213,7 @@ fn fire(cx: &mut ApplyContext<'_>, id: BackfillId, scheduled_at: Timestamp, run:
 /// Cancels a backfill. One that has created all its firings keeps its state, but they can still be waiting.
 pub(super) fn cancel(cx: &mut ApplyContext<'_>, command: &CancelBackfill) -> Result<Reply, Rejection> {
     let uid = cx.state.backfill(command.id).ok_or(Rejection::NotFound)?.uid;
-    if cx.has(Gate::CancellationUndoes) {
+    if cx.has(ReplayGate::CancellationUndoes) {
         let own = cx.state.live_firings_of(uid).filter(|it| it.kind == FiringKind::Backfill(command.id));
         let waiting: Vec<FiringId> = own.filter(|it| it.counted_attempts() == 0).map(|it| it.id).collect();
         // The newest first, so that no cancellation unblocks a firing that is cancelled next.

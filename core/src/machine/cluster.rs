@@ -5,14 +5,13 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::alerts::{incident, problem};
-use super::{ApplyContext, lease};
+use super::{ApplyContext, lease, release};
 use crate::model::event::{Event, LedgerDigest, MIN_OUTAGE};
 use crate::model::firing::Firing;
 use crate::model::idempotency::{IdempotencyCache, RequestMeta};
 use crate::model::identities::RandomId;
 use crate::model::reply::Reply;
-use crate::primitives::format::Gate;
-use crate::primitives::format::{FormatVersion, Needs, ReplayGate};
+use crate::primitives::format::{FormatVersion, Gate, Needs, ReplayGate};
 use crate::primitives::id::{Epoch, NodeId, Term};
 use crate::primitives::mutant::{self, Mutant};
 use crate::primitives::time::Timestamp;
@@ -135,13 +134,19 @@ pub(super) fn set_format_version(cx: &mut ApplyContext<'_>, level: &FormatVersio
     if opens(ReplayGate::Incidents) {
         incident::adopt_alerts(cx);
     }
-    if opens(ReplayGate::SharedQueues) {
-        let is_webhook = |firing: &Firing| firing.definition.target.queued_webhook().is_some();
-        cx.state.reindex_firings(is_webhook, |due| due.set_format(level));
+    let opens_claims = !from.has(Gate::ExclusiveRuns) && level.has(Gate::ExclusiveRuns);
+    if opens(ReplayGate::SharedQueues) || opens_claims {
+        let is_affected = |firing: &Firing| {
+            firing.definition.target.queued_webhook().is_some() || firing.definition.concurrency_key.is_some()
+        };
+        cx.state.reindex_firings(is_affected, |due| due.set_format(level));
     }
     cx.state.format_level = level;
-    if !from.has(Gate::RetriesLeaveRoom) {
+    if !from.has(ReplayGate::RetriesLeaveRoom) {
         cx.state.timers.clone().keys().for_each(|uid| cx.state.index_timers(*uid));
+    }
+    if opens_claims {
+        release::adopt_firings(cx);
     }
     cx.emit(Event::FormatVersionSet { from, level });
     Reply::Changed(true)

@@ -11,8 +11,8 @@ use strum::{IntoStaticStr, VariantNames};
 
 use super::alerts::{dismiss, incident, notice, problem};
 use super::{
-    ApplyContext, backfill, bulk, calendar, cluster, deployment, lease, lock, maintenance, manual, namespace,
-    ping, queue, rename, restore, retention, schedule, tick, token, workers,
+    ApplyContext, backfill, bulk, calendar, cluster, deployment, lease, maintenance, manual, namespace, ping,
+    queue, rename, replay_lock, restore, retention, schedule, tick, token, workers,
 };
 use crate::model::event::LedgerDigest;
 use crate::model::reply::Reply;
@@ -33,7 +33,6 @@ pub use super::deployment::ClaimDeployment;
 pub use super::dropped::Skip;
 pub use super::follow_up::FireFollowUp;
 pub use super::lease::{BeginAttempt, BeginAttempts, ExtendLease, LeaseFromQueue, LeaseOps};
-pub use super::lock::UpdateContact;
 pub use super::maintenance::{DeleteMaintenance, PutMaintenance};
 pub use super::manual::{CancelFiring, Rerun, Trigger};
 pub use super::namespace::{SetLimits, SetRecipients};
@@ -43,6 +42,7 @@ pub use super::queue::{
     ReencryptedSecret, ResumeQueue,
 };
 pub use super::rename::{RenameSchedule, RenameTask};
+pub use super::replay_lock::UpdateContact;
 pub use super::restore::{RecordRestore, ReleaseRestore};
 pub use super::retention::{TruncateLedger, WriteCheckpoint};
 pub use super::schedule::{DeleteSchedule, PauseSchedule, PutSchedule, ResumeSchedule, SetWatermark};
@@ -234,8 +234,8 @@ operations! {
     ResumeWorker(ResumeWorker) by user => workers::resume;
     /// Gives a schedule that is no task another name.
     RenameSchedule(RenameSchedule) by user => rename::schedule;
-    /// Records which running attempts are out of contact, and so hold up no other firing.
-    UpdateContact(UpdateContact) by leader => lock::update_contact;
+    /// Records which running attempts are out of contact. It has an effect only in format version 11.
+    UpdateContact(UpdateContact) by leader => replay_lock::update_contact;
 }
 
 #[cfg(test)]

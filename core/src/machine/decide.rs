@@ -5,16 +5,16 @@ use std::sync::Arc;
 use super::alerts::missed_work;
 use super::dropped::{self, Skip};
 use super::start::{NewFiring, admit_and_start};
-use super::{ApplyContext, fixed_delay, maintenance, waiting};
+use super::{ApplyContext, fixed_delay, maintenance};
 pub use crate::model::decision::{Decision, Fire};
-use crate::model::definition::{Overlap, Target};
 use crate::model::event::{Event, SkipReason};
 use crate::model::firing::{FiringId, FiringKind};
 use crate::model::reply::TickResult;
 use crate::model::schedule::{Schedule, ScheduleState};
-use crate::primitives::format::{Gate, Needs};
+use crate::primitives::format::{Gate, Needs, ReplayGate};
 use crate::primitives::id::{RerunNumber, Revision, ScheduleUid};
 use crate::primitives::time::Timestamp;
+use crate::query::admission::excess_unsent;
 
 /// Returns true if the decision was planned for the current revision, watermark and calendars of the
 /// schedule. It must not contain times in the future.
@@ -101,60 +101,24 @@ pub(super) fn fire_time(
             skips,
         );
     }
-    let has_unfinished = schedule.unfinished > 0;
+    let is_last = schedule.definition.max_firings.is_some_and(|max| schedule.fired + 1 >= max);
+    let overtaken_at = if is_last && cx.has(Gate::LastRunKeepsRetries) { None } else { overtaken_at };
     // A time that fires together with this one does not stand in for it, because `catch_up` has asked for both.
     let overtaken_at = overtaken_at.filter(|next| {
-        fire.kind == FiringKind::Scheduled || (cx.has(Gate::RetriesBesideNextRun) && *next > cx.commit.at)
+        fire.kind == FiringKind::Scheduled
+            || (cx.has(ReplayGate::RetriesBesideNextRun) && *next > cx.commit.at)
     });
     let new = NewFiring { overtaken_at, delay: fire.delay, ..NewFiring::new(id, fire.kind) };
-    let replaced_since = has_unfinished.then(|| waiting::keep_only_latest(cx, uid)).flatten();
-    match admit_and_start(cx, new, overlap) {
-        Ok(()) => {
-            waiting::keep_position(cx, id, replaced_since);
-            ticked.fired += 1;
-        }
+    match admit_and_start(cx, &new, overlap) {
+        Ok(()) => ticked.fired += 1,
         Err(not_admitted) => {
             let reason = SkipReason::from(not_admitted);
             ticked.skipped += 1;
             ticked.no_worker += u64::from(reason == SkipReason::NoWorker);
+            ticked.backlog += u64::from(reason == SkipReason::Backlog);
             skip_one(cx, uid, revision, (reason, None), fire.scheduled_at, skips);
         }
     }
-}
-
-/// Skips all times of a decision if `queue_limit` on-time firings of the schedule already wait for its host.
-/// Returns true if it did. The decision's own times do not count: after a failover, it can contain more of
-/// them than `queue_limit`.
-pub(super) fn skip_for_backlog(
-    cx: &mut ApplyContext<'_>,
-    uid: ScheduleUid,
-    fires: &[Fire],
-    skips: &[Skip],
-    ticked: &mut TickResult,
-) -> bool {
-    let Some(schedule) = cx.state.schedule(uid) else { return false };
-    let (revision, is_full) = (schedule.revision, is_backlog_full(cx, schedule));
-    if is_full {
-        ticked.skipped += fires.len() as u64;
-        ticked.backlog += fires.len() as u64;
-        for fire in fires {
-            skip_one(cx, uid, revision, (SkipReason::Backlog, None), fire.scheduled_at, skips);
-        }
-    }
-    is_full
-}
-
-/// Counts only on-time firings. Others have their own limits: `max_catch_up` for missed times and
-/// `max_in_flight` for backfills.
-fn is_backlog_full(cx: &ApplyContext<'_>, schedule: &Schedule) -> bool {
-    let policy = &schedule.definition.policy;
-    let max = policy.max_unsent();
-    // A fast check that covers nearly every schedule without reading the index.
-    if policy.overlap != Overlap::Allow || schedule.unfinished < max {
-        return false;
-    }
-    let Target::Webhook(webhook) = &schedule.definition.target else { return false };
-    cx.state.due().unsent_of(schedule, webhook).scheduled >= max
 }
 
 /// Skips one scheduled time. Extends the previous ledger row if it has the same reason and nothing in between
@@ -225,4 +189,27 @@ fn error(cx: &mut ApplyContext<'_>, uid: ScheduleUid, reason: &str) {
         schedule.updated_index = cx.commit.index;
     });
     cx.emit(Event::Errored { uid, reason: reason.into() });
+}
+
+/// Up to format version 11: skips all times of a decision if `queue_limit` on-time firings of the schedule already wait for its host.
+/// Returns true if it did. The decision's own times do not count: after a failover, it can contain more of
+/// them than `queue_limit`.
+pub(super) fn skip_for_backlog(
+    cx: &mut ApplyContext<'_>,
+    uid: ScheduleUid,
+    fires: &[Fire],
+    skips: &[Skip],
+    ticked: &mut TickResult,
+) -> bool {
+    let Some(schedule) = cx.state.schedule(uid) else { return false };
+    let (revision, is_full) =
+        (schedule.revision, !cx.has(Gate::ExclusiveRuns) && excess_unsent(cx.state, schedule).is_some());
+    if is_full {
+        ticked.skipped += fires.len() as u64;
+        ticked.backlog += fires.len() as u64;
+        for fire in fires {
+            skip_one(cx, uid, revision, (SkipReason::Backlog, None), fire.scheduled_at, skips);
+        }
+    }
+    is_full
 }

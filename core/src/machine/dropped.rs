@@ -11,10 +11,10 @@ use super::alerts::{missed_work, notice};
 pub use crate::model::decision::Skip;
 use crate::model::event::{BY_CATCH_UP, BY_EARLY_PING, BY_RESTORE, DropReason, Event, SkipReason};
 use crate::model::firing::Firing;
-use crate::model::firing::{Lock, Phase};
 use crate::model::follow_up::{FollowUp, FollowUpAction};
 use crate::primitives::format::{Needs, ReplayGate, Since};
 use crate::primitives::id::{Revision, ScheduleUid};
+use crate::query::admission::NotAdmitted;
 use crate::state::problem::Reason;
 
 /// Who cancels a firing.
@@ -31,18 +31,11 @@ pub(super) enum Canceller<'a> {
     EarlyPing,
 }
 
-/// Why a firing that was asked for is not created.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum NotAdmitted {
-    Overlap,
-    NoWorker,
-    NamespaceLimit,
-}
-
 impl From<NotAdmitted> for SkipReason {
     fn from(reason: NotAdmitted) -> Self {
         match reason {
             NotAdmitted::Overlap => Self::Overlap,
+            NotAdmitted::Backlog => Self::Backlog,
             NotAdmitted::NoWorker => Self::NoWorker,
             NotAdmitted::NamespaceLimit => Self::NamespaceLimit(Needs),
         }
@@ -52,7 +45,7 @@ impl From<NotAdmitted> for SkipReason {
 impl From<NotAdmitted> for DropReason {
     fn from(reason: NotAdmitted) -> Self {
         match reason {
-            NotAdmitted::Overlap => Self::Overlap,
+            NotAdmitted::Overlap | NotAdmitted::Backlog => Self::Overlap,
             NotAdmitted::NoWorker => Self::NoWorker,
             NotAdmitted::NamespaceLimit => Self::NamespaceLimit(Needs),
         }
@@ -73,7 +66,7 @@ pub(super) fn firing(cx: &mut ApplyContext<'_>, firing: &Firing, canceller: Canc
 }
 
 fn reason_for_wait(firing: &Firing) -> Reason {
-    if firing.phase == Phase::Blocked && firing.lock.0 != Lock::Ignored {
+    if firing.waits_for_its_job() {
         Reason::Stuck
     } else if !firing.is_queued_webhook.0 {
         Reason::Waiting
@@ -89,6 +82,10 @@ pub(super) fn request_stop(cx: &mut ApplyContext<'_>, firing: &Firing) {
     if firing.cancel_requested_at.is_none() {
         let at = cx.commit.at;
         cx.state.change_firing(firing.id, |firing| firing.cancel_requested_at = Some(at));
+        if firing.awaits_timeout() {
+            // No node is left to stop the request.
+            super::phase::end_lease_at(cx, firing.id, at);
+        }
         cx.emit(Event::CancelRequested { firing: firing.id });
         missed_work::firing_cancelled(cx, firing, Reason::Replaced);
     }

@@ -17,7 +17,7 @@ use crate::model::definition::{
 use crate::model::event::{AfterAttempt, Event};
 use crate::model::firing::dead_letter::DeadLetterRecord;
 use crate::model::firing::{
-    Firing, FiringId, FiringKind, FiringResult, Followers, MAX_ERROR_BYTES, MayHaveRun, UpstreamResult,
+    Firing, FiringId, FiringKind, FiringResult, Followers, MAX_ERROR_BYTES, MayHaveRun, UpstreamResult, Work,
 };
 use crate::model::follow_up::{FollowUp, FollowUpAction, FollowUpId};
 use crate::model::schedule::{PAUSED_AFTER_FAILURES, RecentFiring};
@@ -51,9 +51,11 @@ pub(super) fn finish_firing(
     report: Option<&AttemptReport>,
     state: FiringResult,
 ) {
+    // The late success of an earlier attempt stands, however this one ends.
+    let state = if firing.has_succeeded() { FiringResult::Succeeded } else { state };
     remove(cx, firing, report, state);
     if cx.has(ReplayGate::LateReports) && report.is_none() && state.is_failure() && is_unreported(firing) {
-        let mut lost = LostFiring::new(firing, state, cx.has(ReplayGate::LogicalTimes));
+        let mut lost = LostFiring::new(firing, state, cx.state.format_level());
         if cx.has(ReplayGate::WorkerSessions) && firing.may_have_run.0 == MayHaveRun::No {
             match firing.cancel_requested_at {
                 Some(_) => lost.is_cancel_requested = Since(true),
@@ -64,13 +66,15 @@ pub(super) fn finish_firing(
             }
         }
         cx.state.add_lost(lost);
+    } else if cx.has(Gate::AnySuccessCounts) && state.is_failure() && cx.state.has_unreported(firing.id) {
+        cx.state.add_lost(LostFiring::new(firing, state, cx.state.format_level()).reported(state));
     }
     record_end(cx, firing, report, state);
     // Notifications do not affect the results and the overlap rule of the schedule.
     if !firing.is_notification() {
         report.into_iter().for_each(|report| notice::output_reported(cx, firing.id, report));
         count_result(cx, firing, state);
-        release::release_after(cx, firing);
+        release::after(cx, firing);
     }
 }
 
@@ -91,14 +95,20 @@ pub(super) fn end_for_absence(cx: &mut ApplyContext<'_>, firing: &Firing) {
     }
 }
 
-/// Ends the firing of a scheduled time whose job has succeeded slightly earlier. That run has started the follow-ups.
+/// Ends the firing of a scheduled time whose job has succeeded slightly earlier. That run has started the follow-ups,
+/// but belongs to the previous period, so the schedules that run after this one still need the result.
 pub(super) fn end_after_early_success(cx: &mut ApplyContext<'_>, id: FiringId) {
     let Some(firing) = cx.state.firing(id).cloned() else { return };
     let output = "its ping came just before the scheduled time, and is recorded as a manual run".into();
     let report = AttemptReport { output, ..AttemptReport::new(AttemptResult::Succeeded, cx.commit.at, "") };
     remove(cx, &firing, Some(&report), FiringResult::Succeeded);
+    let name = cx.state.schedule(id.uid).map(|schedule| schedule.name.clone());
+    if let Some(name) = name.filter(|_| cx.has(Gate::EarlyPingForDependents)) {
+        let cause = result_of(cx, &firing, name, FiringResult::Succeeded);
+        add_follow_ups(cx, Vec::new(), None, cause);
+    }
     count_result(cx, &firing, FiringResult::Succeeded);
-    release::release_after(cx, &firing);
+    release::after(cx, &firing);
 }
 
 fn remove(cx: &mut ApplyContext<'_>, firing: &Firing, report: Option<&AttemptReport>, state: FiringResult) {
@@ -142,7 +152,7 @@ fn record_end(
     let Some(name) = cx.state.schedule(firing.id.uid).map(|schedule| schedule.name.clone()) else { return };
     let error = match report {
         Some(report) => tail(&report.error, MAX_ERROR_BYTES).into(),
-        None if state == FiringResult::Cancelled => "".into(),
+        None if !state.is_failure() => "".into(),
         None if state == FiringResult::Unknown && firing.lease().is_none() => MAY_HAVE_RUN.into(),
         None if firing.lease().is_some() => {
             match worker_with_lease(firing)
@@ -173,7 +183,8 @@ fn record_end(
             worker: firing.worker.clone(),
             timer: firing.timer.clone(),
             chain_at: Since(firing.chain_at().filter(|_| cx.has(ReplayGate::LogicalTimes))),
-            payload: Since(cx.has(Gate::PendingWorkKept).then(|| firing.payload.clone())),
+            payload: Since(cx.has(ReplayGate::PendingWorkKept).then(|| firing.payload.clone())),
+            follows_item: Since(firing.inherited_work.0 == Work::Item),
         };
         add_dead_letter(cx, letter);
     } else if let (FiringResult::Cancelled, Some(earlier)) = (state, &firing.dead_letter.0) {
@@ -193,7 +204,7 @@ fn record_end(
 
 /// Adds or replaces a dead letter. A full list drops one.
 pub(super) fn add_dead_letter(cx: &mut ApplyContext<'_>, letter: DeadLetterRecord) {
-    let (quota, by_schedule) = (cx.quota(|sizes| sizes.dead_letters), cx.has(Gate::PendingWorkKept));
+    let (quota, by_schedule) = (cx.quota(|sizes| sizes.dead_letters), cx.has(ReplayGate::PendingWorkKept));
     cx.state.dead_letters.insert(Arc::new(letter));
     cx.state.dead_letters.evict(quota, by_schedule);
 }
@@ -216,6 +227,7 @@ fn result_of(
         period: Since(firing.period()),
         worker: Since(firing.worker.as_deref().filter(|_| cx.has(ReplayGate::JoinsPerWorker)).cloned()),
         may_have_run: firing.may_have_run,
+        work: firing.recorded_work(cx.state.format_level()),
     }
 }
 
@@ -353,7 +365,7 @@ fn count_result(cx: &mut ApplyContext<'_>, firing: &Firing, state: FiringResult)
     notice::firing_ended(cx, firing.id, worker, state, before);
     if state == FiringResult::Succeeded {
         notice::caught_up(cx, uid, firing.lease().map_or(Span::ZERO, |lease| now.since(lease.started_at)));
-        record_success(cx, firing.id);
+        record_success(cx, firing.id, firing.work());
     }
     cx.state.count_end(uid, state);
     let outcome = RecentFiring {
@@ -363,7 +375,7 @@ fn count_result(cx: &mut ApplyContext<'_>, firing: &Firing, state: FiringResult)
         attempts: firing.attempt.0.try_into().unwrap_or(u16::MAX),
         lateness_ms: firing.lateness().as_millis().try_into().unwrap_or(u32::MAX),
         duration_ms: Since(
-            cx.has(Gate::RecentDurations)
+            cx.has(ReplayGate::RecentDurations)
                 .then(|| now.since(firing.decided.at))
                 .map_or(0, |span| span.as_millis().max(1).try_into().unwrap_or(u32::MAX)),
         ),
@@ -387,9 +399,10 @@ fn count_result(cx: &mut ApplyContext<'_>, firing: &Firing, state: FiringResult)
     }
 }
 
-/// Moves the time up to which a schedule has done its work. A timer is for one item, and does not do that work.
-fn record_success(cx: &mut ApplyContext<'_>, id: FiringId) {
-    if cx.has(Gate::LastSuccess) && !id.run.has_place() {
+/// Moves the time up to which a schedule has done its whole work.
+fn record_success(cx: &mut ApplyContext<'_>, id: FiringId, work: Work) {
+    let counts = if cx.has(Gate::ExactSpans) { work.is_whole() } else { !id.run.has_place() };
+    if cx.has(ReplayGate::LastSuccess) && counts {
         cx.state.update_unindexed(id.uid, |it| it.succeeded_for.0 = it.succeeded_for.0.max(id.scheduled_at));
     }
 }
@@ -413,7 +426,7 @@ pub(super) fn correct_result(cx: &mut ApplyContext<'_>, lost: &LostFiring, state
     notice::firing_ended(cx, lost.id, worker, state, before);
     if state == FiringResult::Succeeded {
         notice::caught_up(cx, uid, Span::ZERO);
-        record_success(cx, lost.id);
+        record_success(cx, lost.id, lost.work());
     }
     let highest = recovers.then(|| set_failures(cx, uid, worker, 0));
     cx.state.update_unindexed(uid, |schedule| {

@@ -6,7 +6,7 @@ use crate::model::attempt::AttemptReport;
 use crate::model::event::Event;
 use crate::model::firing::Firing;
 use crate::model::schedule::{Schedule, ScheduleState};
-use crate::primitives::format::Gate;
+use crate::primitives::format::ReplayGate;
 use crate::primitives::id::ScheduleUid;
 use crate::primitives::mutant::{self, Mutant};
 use crate::primitives::time::Timestamp;
@@ -43,7 +43,7 @@ pub(super) fn start_delay(cx: &mut ApplyContext<'_>, uid: ScheduleUid, ended_at:
 /// Returns true if a time was planned for a fixed delay before its run started again.
 pub(super) fn is_withdrawn(cx: &ApplyContext<'_>, schedule: &Schedule, at: Timestamp) -> bool {
     schedule.definition.fixed_delay().is_some()
-        && cx.has(Gate::DelayFromActualEnd)
+        && cx.has(ReplayGate::DelayFromActualEnd)
         && cx.state.fixed_delay_due(schedule).is_none_or(|due| at < due)
 }
 

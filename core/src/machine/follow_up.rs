@@ -3,12 +3,11 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::overlap::Admission;
 use super::start::{self, NewFiring};
 use super::{ApplyContext, dropped, join, lifecycle, settle};
 use crate::model::definition::Overlap;
 use crate::model::event::DropReason;
-use crate::model::firing::{FiringId, FiringKind, MayHaveRun, RunsFor};
+use crate::model::firing::{FiringId, FiringKind, MayHaveRun, RunsFor, Work};
 use crate::model::follow_up::{FollowUp, FollowUpAction, FollowUpId};
 use crate::model::schedule::{Schedule, ScheduleState};
 use crate::primitives::format::{Needs, ReplayGate, Since};
@@ -62,7 +61,7 @@ fn start(
         None => {
             let new = new_firing(cx, schedule, follow_up, item)?;
             let id = new.id;
-            admit(cx, schedule, follow_up, new).map(|()| id)
+            admit(cx, schedule, follow_up, &new).map(|()| id)
         }
     };
     match started {
@@ -113,7 +112,18 @@ fn new_firing(
         }
         (FollowUpAction::Notify { .. }, _) => WorkOrigin::Notification,
     });
-    Some(NewFiring { cause: Some(follow_up.cause.clone()), runs_for, origin, ..NewFiring::new(id, kind) })
+    let inherited_work = match (&follow_up.next, follow_up.cause.work.0) {
+        // A period is for all results of its upstream schedules, also if an item completes it.
+        (FollowUpAction::Join { .. }, Work::Item) | (FollowUpAction::Notify { .. }, _) => Work::Live,
+        (FollowUpAction::Join { .. } | FollowUpAction::Trigger(_), work) => work,
+    };
+    Some(NewFiring {
+        cause: Some(follow_up.cause.clone()),
+        runs_for,
+        origin,
+        inherited_work,
+        ..NewFiring::new(id, kind)
+    })
 }
 
 /// Returns whether a cluster that was lost before a restore may have had this follow-up too.
@@ -125,10 +135,11 @@ fn admit(
     cx: &mut ApplyContext<'_>,
     schedule: &Schedule,
     follow_up: &FollowUp,
-    new: NewFiring,
+    new: &NewFiring,
 ) -> Result<(), DropReason> {
     if let FollowUpAction::Notify { definition, revision } = &follow_up.next {
-        start::start_as(cx, new, Admission::Start, *revision, definition.clone());
+        let notification = start::draft_as(cx, new, *revision, definition.clone());
+        start::insert(cx, notification, new.delay, false);
         return Ok(());
     }
     // Each period has work of its own, so it waits where a scheduled time would be skipped.
@@ -184,7 +195,7 @@ fn decide_join(
             let new = new_firing(cx, schedule, follow_up, item).filter(|_| cx.can_grant());
             let Some(new) = new else { return false };
             let (id, origin) = (new.id, Some(WorkOrigin::MissedPeriod(join.period, cause_of(cx, follow_up))));
-            start::start(cx, NewFiring { origin, ..new }, Admission::Start);
+            start::start(cx, &NewFiring { origin, ..new });
             take_time(cx, id);
             if let Some(firing) = cx.state.firing(id).cloned() {
                 settle::fail(cx, &firing, &join::error(schedule, &join));

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Machine;
 use crate::model::backfill::{Backfill, BackfillState};
-use crate::model::firing::Lock;
 use crate::model::firing::{FiringKind, Phase};
 use crate::primitives::format::ReplayGate;
 use crate::primitives::id::{BackfillId, ScheduleUid};
+use crate::query::blocking;
 use crate::recurrence::spec::Exclusion;
 use crate::state::due::DueIndex;
 
@@ -106,6 +106,12 @@ fn firings_are_valid(machine: &Machine) -> Result<(), String> {
         if firing.decided.at < id.scheduled_at {
             return Err(format!("{id:?} was decided before its scheduled time"));
         }
+        if firing.reserved_until().is_some() && firing.ready_at().is_none_or(|at| at > machine.clock()) {
+            return Err(format!("{id:?} has a reservation, but cannot start"));
+        }
+        if firing.pending_report.0.is_some() && firing.lease().is_none() {
+            return Err(format!("{id:?} has a pending report, but no running attempt"));
+        }
         match &firing.phase {
             // A ping can come between the deadline and the tick that ends the firing. Its lease lasts one millisecond.
             Phase::Running(lease)
@@ -123,8 +129,14 @@ fn firings_are_valid(machine: &Machine) -> Result<(), String> {
             Phase::Ready if firing.attempt.0 != 0 => {
                 return Err(format!("{id:?} is ready after an attempt"));
             }
-            Phase::Blocked if firing.attempt.0 != 0 && firing.lock.0 != Lock::Claimed => {
-                return Err(format!("{id:?} is blocked after an attempt, but not by the lock"));
+            Phase::Blocked if firing.attempt.0 != 0 && !firing.waits_for_its_job() => {
+                return Err(format!("{id:?} is blocked after an attempt by a strict rule"));
+            }
+            Phase::Blocked
+                if firing.claim.0.is_some()
+                    && blocking::blocker(machine, firing, machine.clock()).is_none() =>
+            {
+                return Err(format!("{id:?} is blocked by no firing that can make progress"));
             }
             Phase::Ready | Phase::Waiting { .. } | Phase::Running(_) | Phase::Blocked => {}
         }

@@ -1,7 +1,8 @@
 //! Heartbeats and reports of a worker whose lease has ended.
 //!
 //! The cluster cannot tell a lost machine from one that it cannot reach. So the report of a worker that returns is
-//! accepted, as long as no later attempt has started.
+//! accepted, as long as no later attempt has started. A success counts even then, because the work is done: no further attempt
+//! starts, and one that is running holds the job until it ends.
 //!
 //! | the firing | heartbeat | result |
 //! |---|---|---|
@@ -14,8 +15,7 @@
 use std::sync::Arc;
 
 use super::alerts::notice;
-use super::lock;
-use super::{ApplyContext, finish, lifecycle, phase};
+use super::{ApplyContext, finish, lifecycle, phase, release, replay_lock};
 use crate::model::attempt::{AttemptReport, AttemptResult, tail};
 use crate::model::event::{Correction, Event};
 use crate::model::firing::Firing;
@@ -23,7 +23,7 @@ use crate::model::firing::dead_letter::DeadLetterRecord;
 use crate::model::firing::{
     FiringId, FiringKind, FiringResult, MAX_ERROR_BYTES, MayHaveRun, Phase, UpstreamResult,
 };
-use crate::primitives::format::{ReplayGate, Since};
+use crate::primitives::format::{Gate, ReplayGate, Since};
 use crate::primitives::id::AttemptNumber;
 use crate::primitives::mutant::{self, Mutant};
 use crate::primitives::time::Timestamp;
@@ -44,7 +44,8 @@ pub(super) fn heartbeat(
     let is_early = |firing: &&Arc<Firing>| matches!(firing.phase, Phase::Waiting { until: at } if at < until);
     if let Some(firing) = cx.state.firing(id).filter(is_early).cloned() {
         phase::postpone(cx, id, until, phase::Wait::Own);
-        lock::give_up(cx, &firing);
+        replay_lock::give_up(cx, &firing);
+        release::step_aside(cx, &firing);
     }
     Some(until)
 }
@@ -60,6 +61,9 @@ pub(super) fn report(
     let is_first = cx.state.unreported.remove((id, attempt)).is_some();
     cx.state.sessions.remove((id, attempt));
     let counted = if cx.has(ReplayGate::LateReports) { count(cx, id, attempt, report) } else { None };
+    let is_late_success = is_first && report.result == AttemptResult::Succeeded;
+    let counted =
+        if counted.is_none() && is_late_success { count_overtaken(cx, id, attempt, report) } else { counted };
     let has_text = !report.output.is_empty() || !report.error.is_empty();
     if counted.is_none() && is_first && has_text {
         emit(cx, id, attempt, report, None);
@@ -100,12 +104,54 @@ fn count(
     if let Some(firing) = waiting {
         finish::end_firing(cx, &firing, Some(report), state);
     } else {
-        let lost = cx.state.lost.remove((id, attempt))?;
-        emit(cx, id, attempt, report, Some(Correction { from: lost.state, to: state }));
-        correct(cx, &lost, report, state);
-        lifecycle::remove_if_done(cx, id.uid);
+        let lost = cx.state.lost.get((id, attempt)).filter(|lost| !lost.has_reported.0)?.clone();
+        replace_result(cx, lost, attempt, report, state);
     }
     Some(state)
+}
+
+/// Counts the success of an attempt after which a later one has started.
+fn count_overtaken(
+    cx: &mut ApplyContext<'_>,
+    id: FiringId,
+    attempt: AttemptNumber,
+    report: &AttemptReport,
+) -> Option<FiringResult> {
+    let is_dropped =
+        mutant::is_on(Mutant::LateSuccessDropped) || mutant::is_on(Mutant::OvertakenSuccessDropped);
+    if !cx.has(Gate::AnySuccessCounts) || is_dropped {
+        return None;
+    }
+    let Some(firing) = cx.state.firing(id).cloned() else {
+        let lost = cx.state.lost_firing(id)?.clone();
+        replace_result(cx, lost, attempt, report, FiringResult::Succeeded);
+        return Some(FiringResult::Succeeded);
+    };
+    emit(cx, id, attempt, report, None);
+    match firing.lease() {
+        Some(_) => cx
+            .state
+            .change_firing(id, |it| it.pending_report = Since(Some(Box::new(finish::shortened(report))))),
+        None => finish::end_firing(cx, &firing, None, FiringResult::Succeeded),
+    }
+    Some(FiringResult::Succeeded)
+}
+
+fn replace_result(
+    cx: &mut ApplyContext<'_>,
+    lost: LostFiring,
+    attempt: AttemptNumber,
+    report: &AttemptReport,
+    state: FiringResult,
+) {
+    let id = lost.id;
+    cx.state.lost.remove((id, lost.attempt));
+    emit(cx, id, attempt, report, Some(Correction { from: lost.state, to: state }));
+    correct(cx, &lost, report, state);
+    if cx.has(Gate::AnySuccessCounts) && state.is_failure() && cx.state.has_unreported(id) {
+        cx.state.add_lost(lost.reported(state));
+    }
+    lifecycle::remove_if_done(cx, id.uid);
 }
 
 /// Replaces the result of a firing that has ended. `on_failure` has run for it already.
@@ -158,6 +204,7 @@ fn correct(cx: &mut ApplyContext<'_>, lost: &LostFiring, report: &AttemptReport,
             period: Since(lost.runs_for.0.period),
             worker: Since(lost.worker.clone().filter(|_| cx.has(ReplayGate::JoinsPerWorker))),
             may_have_run: Since(lost.may_have_run.0.min(MayHaveRun::Unlikely)),
+            work: lost.work,
         };
         finish::create_follow_up(cx, (&schedule.definition, schedule.revision), None, cause);
     }

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::phase::{self, Wait, grant};
 use super::settle::{self, SettleAttempt};
 use super::timers::{self, ChangeTimers};
-use super::{ApplyContext, late_report, lock, maintenance, restore, workers};
+use super::{ApplyContext, late_report, maintenance, release, restore, workers};
 use crate::model::attempt::{Holder, Lease, UNRENEWED_TIMEOUT};
 use crate::model::definition::WorkerLabels;
 use crate::model::event::MIN_OUTAGE;
@@ -22,7 +22,7 @@ use crate::model::firing::{Firing, FiringId, Phase};
 use crate::model::idempotency::RequestMeta;
 use crate::model::queue::{LEASE_TTL, MAX_LEASES, Namespaces, Queue};
 use crate::model::reply::{LeaseError, LeaseExtension, LeaseOpsResult, LeasedFiring, Rejection, Reply};
-use crate::primitives::format::{Gate, ReplayGate, Since};
+use crate::primitives::format::{ReplayGate, Since};
 use crate::primitives::id::{AttemptNumber, SessionId};
 use crate::primitives::time::{Span, Timestamp};
 use crate::query::worker::Job;
@@ -184,7 +184,7 @@ fn begin_one(cx: &mut ApplyContext<'_>, holder: &Holder, item: &BeginAttempt) ->
     if settle::end_overdue(cx, firing.id) {
         return Err(LeaseError::NotLive);
     }
-    if lock::hold(cx, &firing) {
+    if release::hold(cx, &firing) {
         return Err(LeaseError::Held);
     }
     if let Some(queue) = firing.definition.target.limiting_queue() {
@@ -231,7 +231,8 @@ fn lease_next(cx: &mut ApplyContext<'_>, command: &LeaseFromQueue) -> Vec<Leased
             break;
         }
         let Some(firing) = next_firing(cx, command) else { break };
-        if maintenance::hold(cx, &firing) || settle::end_overdue(cx, firing.id) || lock::hold(cx, &firing) {
+        if maintenance::hold(cx, &firing) || settle::end_overdue(cx, firing.id) || release::hold(cx, &firing)
+        {
             continue;
         }
         // A worker runs one suspect at a time. Otherwise a firing that crashes the worker would use up the attempts of
@@ -241,6 +242,7 @@ fn lease_next(cx: &mut ApplyContext<'_>, command: &LeaseFromQueue) -> Vec<Leased
             && cx.state.due().has_suspect(&command.worker)
         {
             phase::postpone(cx, firing.id, cx.commit.at + SUSPECT_WAITS, Wait::Own);
+            release::step_aside(cx, &firing);
             continue;
         }
         if take_token(cx, &command.queue).is_err() {
@@ -260,7 +262,11 @@ fn lease_next(cx: &mut ApplyContext<'_>, command: &LeaseFromQueue) -> Vec<Leased
 fn next_firing(cx: &ApplyContext<'_>, command: &LeaseFromQueue) -> Option<Arc<Firing>> {
     let flood = query::timer_flood(cx.state, &command.queue, cx.commit.at, cx.leases_given);
     let id = query::next_in_queue(cx.state, &command.queue, command.taker(), cx.commit.at, flood)?;
-    cx.state.firing(id).filter(|_| query::free_slots(cx.state, &command.queue) > 0).cloned()
+    let next = cx.state.firing(id).filter(|_| query::free_slots(cx.state, &command.queue) > 0)?;
+    let is_served = |other: &Firing| {
+        query::worker::is_served(cx.state, &command.queue, command.taker(), other, cx.commit.at)
+    };
+    Some(query::blocking::first_in_line(cx.state, next, cx.commit.at, is_served).clone())
 }
 
 /// Takes one lease from the rate of a queue. Fails with the time of the next one if none is available.
@@ -298,7 +304,9 @@ fn renew(cx: &mut ApplyContext<'_>, item: &ExtendLease) -> Result<LeaseExtension
         return Ok(LeaseExtension { until, stop: false });
     }
     let firing = cx.state.firing(item.firing).cloned().ok_or(LeaseError::NotLive)?;
-    let Some(lease) = firing.lease() else { return Err(LeaseError::OtherAttempt) };
+    let Some(lease) = firing.lease().filter(|_| !firing.awaits_timeout()) else {
+        return Err(LeaseError::OtherAttempt);
+    };
     let until = requested.min(firing.deadline()).max(lease.until);
     // The deadline is over. The next tick ends the lease, and reports of the holder no longer count.
     if until <= now {
@@ -322,7 +330,7 @@ pub(super) fn extend_all_by(cx: &mut ApplyContext<'_>, gap: Span) {
         false => Span::ZERO,
     };
     let at_least = cx.commit.at + grace.min(AFTER_OUTAGE);
-    let has_renewals = cx.has(Gate::RenewalsAfterOutage);
+    let has_renewals = cx.has(ReplayGate::RenewalsAfterOutage);
     if has_renewals {
         cx.state.current_leader.workers_back_by =
             Since(at_least.max(cx.state.current_leader.workers_back_by.0));

@@ -192,7 +192,10 @@ pub(super) fn skips(
 
 /// Makes a firing that could start wait for the end of a freeze. Returns true if there is one.
 pub(super) fn hold(cx: &mut ApplyContext<'_>, firing: &Firing) -> bool {
-    held_until(cx, firing).inspect(|until| phase::postpone(cx, firing.id, *until, Wait::Hold)).is_some()
+    let Some(until) = held_until(cx, firing) else { return false };
+    phase::postpone(cx, firing.id, until, Wait::Hold);
+    super::release::step_aside(cx, firing);
+    true
 }
 
 /// Returns the end of the freeze that holds a firing now.

@@ -8,19 +8,20 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::dropped::{Canceller, NotAdmitted};
+use super::dropped::Canceller;
 use super::start::{self, NewFiring};
 use super::{ApplyContext, finish, fixed_delay, lifecycle, namespace};
 use crate::model::definition::{Overlap, ScheduleName};
 use crate::model::firing::dead_letter::DeadLetterRecord;
-use crate::model::firing::{FiringId, FiringKind, RunsFor};
+use crate::model::firing::{FiringId, FiringKind, RunsFor, Work};
 use crate::model::idempotency::RequestMeta;
 use crate::model::reply::{DecidedFiring, Rejection, Reply};
 use crate::model::schedule::{Schedule, ScheduleVersion};
 use crate::model::trace::TraceContext;
-use crate::primitives::format::{Gate, Since};
+use crate::primitives::format::{ReplayGate, Since};
 use crate::primitives::id::RerunNumber;
 use crate::primitives::time::Timestamp;
+use crate::query::admission::NotAdmitted;
 use crate::recurrence::period::Period;
 
 /// Fires a schedule once, now.
@@ -65,6 +66,8 @@ pub struct Rerun {
     pub timer: Since<5, Option<Box<str>>>,
     /// What the repeated firing ran for.
     pub runs_for: Since<6, RunsFor>,
+    /// Whether the repeated firing was a follow-up of an item.
+    pub follows_item: Since<12, bool>,
     pub trace: Since<7, Option<TraceContext>>,
     pub request: RequestMeta,
 }
@@ -92,7 +95,7 @@ pub(super) fn trigger(cx: &mut ApplyContext<'_>, command: &Trigger) -> Result<Re
     let runs_for = RunsFor { chain_at: None, period: command.period.0 };
     let (payload, trace) = (command.payload.clone(), command.trace.0);
     let new = NewFiring { payload, runs_for, trace, ..NewFiring::new(id, FiringKind::Manual) };
-    let Some(reply) = fire_by_request(cx, new, command.overlap)? else { return Ok(Reply::Overlapped) };
+    let Some(reply) = fire_by_request(cx, &new, command.overlap)? else { return Ok(Reply::Overlapped) };
     cx.state.update_unindexed(id.uid, |schedule| schedule.last_manual_time = command.scheduled_at);
     Ok(reply)
 }
@@ -101,7 +104,7 @@ pub(super) fn trigger(cx: &mut ApplyContext<'_>, command: &Trigger) -> Result<Re
 /// skips it. With `deliver: every_worker`, the reply contains the first of the firings.
 pub(super) fn fire_by_request(
     cx: &mut ApplyContext<'_>,
-    new: NewFiring,
+    new: &NewFiring,
     overlap: Option<Overlap>,
 ) -> Result<Option<Reply>, Rejection> {
     let id = new.id;
@@ -113,7 +116,7 @@ pub(super) fn fire_by_request(
         Ok(()) => Ok(Some(Reply::Fired(decided))),
         Err(NotAdmitted::NoWorker) => Err(Rejection::NoWorker),
         Err(NotAdmitted::NamespaceLimit) => Err(namespace::limit_reached(name.namespace(), "firings")),
-        Err(NotAdmitted::Overlap) => Ok(None),
+        Err(NotAdmitted::Overlap | NotAdmitted::Backlog) => Ok(None),
     }
 }
 
@@ -130,7 +133,14 @@ pub(super) fn rerun(cx: &mut ApplyContext<'_>, command: &Rerun) -> Result<Reply,
         return Err(Rejection::StalePlan);
     }
     let (payload, worker) = (command.payload.clone(), command.worker.clone());
+    let inherited_work = match command.follows_item.0 {
+        true => Work::Item,
+        // The cluster repeats the present run of a fixed delay.
+        false if command.kind.starts_delay() => Work::Live,
+        false => Work::Past,
+    };
     let new = NewFiring {
+        inherited_work,
         payload,
         worker,
         timer: command.timer.0.clone(),
@@ -138,7 +148,7 @@ pub(super) fn rerun(cx: &mut ApplyContext<'_>, command: &Rerun) -> Result<Reply,
         trace: command.trace.0,
         ..NewFiring::new(id, command.kind)
     };
-    let Some(reply) = fire_by_request(cx, new, command.overlap)? else {
+    let Some(reply) = fire_by_request(cx, &new, command.overlap)? else {
         return Ok(Reply::Overlapped);
     };
     // Removes the dead letters of this scheduled time, because it runs again.
@@ -160,7 +170,7 @@ pub(super) fn rerun(cx: &mut ApplyContext<'_>, command: &Rerun) -> Result<Reply,
 
 /// Hands a dead letter to the firing that this entry has created in its place.
 fn keep_dead_letter(cx: &mut ApplyContext<'_>, letter: Arc<DeadLetterRecord>) {
-    if !cx.has(Gate::CancellationUndoes) {
+    if !cx.has(ReplayGate::CancellationUndoes) {
         return;
     }
     let mut new = cx.state.live_runs_of(letter.firing).filter(|firing| firing.decided == cx.commit);

@@ -7,9 +7,9 @@ use super::ApplyContext;
 use super::alerts::notice;
 use crate::model::attempt::{AttemptEnd, Holder, Lease};
 use crate::model::event::Event;
-use crate::model::firing::{Firing, FiringId, Lock, Phase};
+use crate::model::firing::{Firing, FiringId, Lock, Phase, StartRules};
 use crate::model::placement::Placement;
-use crate::primitives::format::{ReplayGate, Since};
+use crate::primitives::format::{Gate, ReplayGate, Since};
 use crate::primitives::id::{AttemptNumber, FencingToken};
 use crate::primitives::mutant::{self, Mutant};
 use crate::primitives::time::{Span, Timestamp};
@@ -26,40 +26,56 @@ pub(super) enum Wait {
 
 /// `Blocked` to `Ready`, or to `Waiting` if it has had an attempt: the firings before it have ended.
 pub(super) fn unblock(cx: &mut ApplyContext<'_>, id: FiringId) {
-    let (now, grace) = (cx.commit.at, cx.state.queue_grace());
+    let (now, rules) = (cx.commit.at, cx.state.start_rules());
     cx.state.change_firing(id, |firing| {
         assert_eq!(firing.phase, Phase::Blocked, "{id:?} is released, but is not blocked");
         if firing.attempt.0 > 0 {
-            return wait(firing, now, true, grace);
+            return wait(firing, now, true, rules);
         }
         firing.phase = Phase::Ready;
-        firing.begin_by = firing.begin_by_from(now, grace);
+        firing.begin_by = firing.begin_by_from(now, rules);
     });
 }
 
-/// `Ready` or `Waiting` to `Blocked`: another firing has taken the lock.
+/// `Ready` or `Waiting` to `Blocked`: another firing has overtaken it.
 pub(super) fn block(cx: &mut ApplyContext<'_>, id: FiringId) {
-    let (now, grace) = (cx.commit.at, cx.state.queue_grace());
+    let (now, rules) = (cx.commit.at, cx.state.start_rules());
     cx.state.change_firing(id, |firing| {
         let can_start = matches!(firing.phase, Phase::Ready | Phase::Waiting { .. });
-        assert!(
-            can_start && firing.lock.0 != Lock::Ignored,
-            "{id:?} is blocked while it is {:?}",
-            firing.phase
-        );
-        (firing.phase, firing.has_own_wait, firing.lock) =
-            (Phase::Blocked, Since(false), Since(Lock::Claimed));
-        firing.begin_by = firing.start_limit(now, grace);
+        assert!(can_start, "{id:?} is blocked while it is {:?}", firing.phase);
+        (firing.phase, firing.has_own_wait) = (Phase::Blocked, Since(false));
+        match &mut firing.claim.0 {
+            Some(claim) => claim.reserved_until = None,
+            None => firing.lock = Since(Lock::Claimed),
+        }
+        firing.begin_by = firing.start_limit(now, rules.grace);
     });
+}
+
+/// Sets until when other firings wait for one that is next in line.
+pub(super) fn reserve(cx: &mut ApplyContext<'_>, id: FiringId, until: Option<Timestamp>) {
+    cx.state.change_firing(id, |firing| {
+        assert!(
+            until.is_none() || firing.ready_at().is_some(),
+            "{id:?} cannot start, and gets a reservation"
+        );
+        set_reservation(firing, until);
+    });
+}
+
+const fn set_reservation(firing: &mut Firing, until: Option<Timestamp>) {
+    if let Some(claim) = &mut firing.claim.0 {
+        claim.reserved_until = until;
+    }
 }
 
 /// `Ready` or `Waiting` to `Waiting`: the next attempt cannot start before `until`.
 pub(super) fn postpone(cx: &mut ApplyContext<'_>, id: FiringId, until: Timestamp, why: Wait) {
-    let (is_own, grace) = (why == Wait::Own && cx.has(ReplayGate::OwnWaits), cx.state.queue_grace());
+    let (is_own, rules) = (why == Wait::Own && cx.has(ReplayGate::OwnWaits), cx.state.start_rules());
     cx.state.change_firing(id, |firing| {
         let can_start = matches!(firing.phase, Phase::Ready | Phase::Waiting { .. });
         assert!(can_start, "{id:?} is postponed while it is {:?}", firing.phase);
-        wait(firing, until, is_own, grace);
+        wait(firing, until, is_own, rules);
     });
 }
 
@@ -77,6 +93,7 @@ pub(super) fn start_attempt(cx: &mut ApplyContext<'_>, id: FiringId, lease: Leas
         (firing.attempt, firing.has_own_wait) = (lease.attempt, Since(false));
         firing.last_success = lease.last_success;
         firing.phase = Phase::Running(lease);
+        set_reservation(firing, None);
         if firing.lock.0 == Lock::Yielded {
             firing.lock = Since(Lock::Claimed);
         }
@@ -97,6 +114,15 @@ pub(super) fn extend_lease(cx: &mut ApplyContext<'_>, id: FiringId, until: Times
     });
 }
 
+/// `Running` to `Running`: the lease ends at `until`, also if that is earlier than before.
+pub(super) fn end_lease_at(cx: &mut ApplyContext<'_>, id: FiringId, until: Timestamp) {
+    cx.state.change_firing(id, |firing| {
+        let deadline = firing.deadline();
+        let Phase::Running(lease) = &mut firing.phase else { panic!("{id:?} has no lease to end") };
+        lease.until = until.min(deadline);
+    });
+}
+
 /// `Running` to `Waiting`: the attempt has ended, and another follows at `until`.
 pub(super) fn await_retry(
     cx: &mut ApplyContext<'_>,
@@ -105,33 +131,27 @@ pub(super) fn await_retry(
     until: Timestamp,
     placement: Option<Box<Placement>>,
 ) {
-    let (is_own, grace) = (cx.has(ReplayGate::OwnWaits), cx.state.queue_grace());
+    let (is_own, rules) = (cx.has(ReplayGate::OwnWaits), cx.state.start_rules());
     cx.state.change_firing(id, |firing| {
         assert!(firing.lease().is_some(), "{id:?} ends an attempt while it is {:?}", firing.phase);
-        firing.last_end = Some(end);
+        (firing.last_end, firing.pending_report) = (Some(end), Since(None));
         firing.placement = Since(placement);
-        wait(firing, until, is_own, grace);
+        wait(firing, until, is_own, rules);
     });
 }
 
-fn wait(firing: &mut Firing, until: Timestamp, is_own: bool, grace: Span) {
+fn wait(firing: &mut Firing, until: Timestamp, is_own: bool, rules: StartRules) {
     firing.phase = Phase::Waiting { until };
+    set_reservation(firing, None);
     firing.has_own_wait = Since(is_own);
-    firing.begin_by = firing.begin_by_from(until, grace);
+    firing.begin_by = firing.begin_by_from(until, rules);
 }
 
 /// Grants a lease on the next attempt of a waiting firing.
 pub(super) fn grant(cx: &mut ApplyContext<'_>, firing: &Firing, holder: Holder, ttl: Span) -> Lease {
     let now = cx.commit.at;
-    let last_success = match cx.state.schedule(firing.id.uid) {
-        // A success on one machine says nothing about the others.
-        Some(schedule) if firing.attempt.0 == 0 && firing.worker.is_none() => {
-            Since(Some(schedule.succeeded_for.0).filter(|at| *at != Timestamp::EPOCH))
-        }
-        _ => firing.last_success,
-    };
     let lease = Lease {
-        last_success,
+        last_success: Since(span_start(cx, firing)),
         attempt: AttemptNumber(firing.attempt.0 + 1),
         holder,
         started_at: now,
@@ -148,6 +168,19 @@ pub(super) fn grant(cx: &mut ApplyContext<'_>, firing: &Firing, holder: Holder, 
     }
     cx.emit(Event::AttemptStarted { firing: firing.id, lease: lease.clone() });
     lease
+}
+
+/// Returns the last success that the next attempt is told. An incremental job works from there to its scheduled time.
+fn span_start(cx: &ApplyContext<'_>, firing: &Firing) -> Option<Timestamp> {
+    let is_exact = cx.has(Gate::ExactSpans);
+    // A checkpoint is a position in the span of the attempt that has stored it.
+    let continues = firing.attempt.0 > 0 && (firing.checkpoint.0.is_some() || !is_exact);
+    // A success on one machine says nothing about the others.
+    let schedule = cx.state.schedule(firing.id.uid).filter(|_| !continues && firing.worker.is_none());
+    let Some(schedule) = schedule else { return firing.last_success.0 };
+    let present = Some(schedule.succeeded_for.0).filter(|at| *at != Timestamp::EPOCH)?;
+    // If a later run has done the work, the span is empty.
+    Some(if is_exact { present.min(firing.id.scheduled_at) } else { present })
 }
 
 /// Returns the end of a new lease. It is never after the deadline of the firing.

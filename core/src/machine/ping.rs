@@ -83,7 +83,7 @@ fn unexpected(cx: &mut ApplyContext<'_>, uid: ScheduleUid) -> Result<Option<Arc<
     {
         return Err(Rejection::StalePlan);
     }
-    manual::fire_by_request(cx, NewFiring::new(id, FiringKind::Manual), None)?;
+    manual::fire_by_request(cx, &NewFiring::new(id, FiringKind::Manual), None)?;
     cx.state.update_unindexed(uid, |schedule| schedule.last_manual_time = now);
     Ok(cx.state.firing(id).cloned())
 }

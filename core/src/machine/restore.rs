@@ -285,7 +285,7 @@ fn adopt(
 fn end_as_unknown(cx: &mut ApplyContext<'_>, firing: &Firing, attempt: AttemptNumber) {
     finish::end_firing(cx, firing, None, FiringResult::Unknown);
     if firing.definition.target.queue().is_some() {
-        let lost = LostFiring::new(firing, FiringResult::Unknown, true);
+        let lost = LostFiring::new(firing, FiringResult::Unknown, cx.state.format_level());
         let lost = LostFiring { attempt, continues_until: Some(Timestamp::NEVER), ..lost };
         cx.state.lost.remove((firing.id, firing.attempt));
         cx.state.add_lost(lost);

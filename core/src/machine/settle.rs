@@ -6,9 +6,9 @@ use serde::{Deserialize, Serialize};
 use super::alerts::notice;
 use super::dropped::Canceller;
 use super::finish::{self, emit_attempt_ended, end_firing};
-use super::{ApplyContext, late_report, lifecycle, lock, phase, restore, waiting, workers};
+use super::{ApplyContext, late_report, lifecycle, phase, release, replay_lock, restore, waiting, workers};
 use crate::model::attempt::{AttemptEnd, AttemptReport, AttemptResult, Holder};
-use crate::model::definition::{Delivery, Target};
+use crate::model::definition::{Delivery, Overlap, Target};
 use crate::model::event::AfterAttempt;
 use crate::model::firing::{Firing, FiringId, FiringResult, MayHaveRun, Phase};
 use crate::model::placement::Alternative;
@@ -21,6 +21,9 @@ use crate::primitives::mutant::{self, Mutant};
 use crate::primitives::time::{Span, Timestamp};
 use crate::state::due::HostKey;
 use crate::state::ping;
+
+/// The statuses with which a proxy says that it has stopped waiting for the receiver. 524 is that of Cloudflare.
+const GATEWAY_TIMEOUTS: [u16; 2] = [504, 524];
 
 /// Reports the result of an attempt.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -54,7 +57,10 @@ pub(super) fn settle(cx: &mut ApplyContext<'_>, item: &SettleAttempt) -> Result<
         return requeue(cx, item);
     }
     match running(cx, item.firing, item.attempt) {
-        Ok(_) => Ok(end_attempt(cx, item.firing, Some(&item.report), item.alternative.0)),
+        Ok(_) => Ok(match await_timeout(cx, item) {
+            Some(until) => SettleResult::Retry(until),
+            None => end_attempt(cx, item.firing, Some(&item.report), item.alternative.0),
+        }),
         Err(LeaseError::OtherAttempt)
             if mutant::is_on(Mutant::SettleWithoutFencing)
                 && cx.state.firing(item.firing).is_some_and(|firing| firing.lease().is_some()) =>
@@ -69,12 +75,37 @@ pub(super) fn settle(cx: &mut ApplyContext<'_>, item: &SettleAttempt) -> Result<
     }
 }
 
+/// Lets an attempt last until its own timeout if a gateway has given up on it, because the receiver may still be working.
+/// Returns the end of that wait, or `None` if the report ends the attempt.
+fn await_timeout(cx: &mut ApplyContext<'_>, item: &SettleAttempt) -> Option<Timestamp> {
+    let firing = cx.state.firing(item.firing)?;
+    let (lease, policy) = (firing.lease()?, &firing.definition.policy);
+    if firing.awaits_timeout() {
+        return Some(lease.until);
+    }
+    let Target::Webhook(webhook) = &firing.definition.target else { return None };
+    // An item holds no job, and must not be minutes late because a proxy could not reach its receiver.
+    let applies = cx.has(Gate::GatewayTimeouts)
+        && item.report.status.is_some_and(|status| GATEWAY_TIMEOUTS.contains(&status))
+        && firing.work().is_whole()
+        && (policy.retry.is_auto.0 || policy.overlap == Overlap::AUTO)
+        && firing.cancel_requested_at.is_none();
+    if !applies {
+        return None;
+    }
+    let until = (lease.started_at + webhook.timeout).max(cx.commit.at).min(firing.deadline());
+    let report = AttemptReport { result: AttemptResult::TimedOut, ..finish::shortened(&item.report) };
+    cx.state.change_firing(item.firing, |firing| firing.pending_report = Since(Some(Box::new(report))));
+    phase::end_lease_at(cx, item.firing, until);
+    Some(until)
+}
+
 /// Ends an attempt whose job has not started, so that any worker can lease its firing again.
 fn requeue(cx: &mut ApplyContext<'_>, item: &SettleAttempt) -> Result<SettleResult, LeaseError> {
     running(cx, item.firing, item.attempt)?;
     let firing = cx.state.firing(item.firing).cloned().ok_or(LeaseError::NotLive)?;
     let end = AttemptEnd::Reported(AttemptResult::NotSent);
-    let next = match firing.deadline() <= cx.commit.at {
+    let next = match firing.deadline() <= cx.commit.at && !firing.has_succeeded() {
         true => Err(FiringResult::TimedOut),
         false => next_attempt(cx, &firing, end, true),
     };
@@ -82,6 +113,7 @@ fn requeue(cx: &mut ApplyContext<'_>, item: &SettleAttempt) -> Result<SettleResu
         Ok(at) => {
             phase::await_retry(cx, firing.id, end, at, firing.requeued().placement.0);
             emit_attempt_ended(cx, &firing, Some(&item.report), AfterAttempt::Retry { at });
+            release::step_aside(cx, &firing);
             SettleResult::Retry(at)
         }
         Err(state) => {
@@ -109,17 +141,22 @@ pub(super) fn end_lease(
     attempt: AttemptNumber,
     alternative: Alternative,
 ) -> bool {
-    let is_expired = running(cx, id, attempt).is_ok_and(|until| until <= cx.commit.at);
-    if is_expired {
-        let ping =
-            cx.state.firing(id).and_then(|firing| Some((firing.definition.target.ping()?, firing.lease()?)));
-        let report = ping.map(|(ping, lease)| {
-            let error = format!("the job started, and sent no result within {}", ping.grace);
-            AttemptReport::new(AttemptResult::TimedOut, lease.started_at, &error)
-        });
-        end_attempt(cx, id, report.as_ref(), alternative);
+    if !running(cx, id, attempt).is_ok_and(|until| until <= cx.commit.at) {
+        return false;
     }
-    is_expired
+    let firing = cx.state.firing(id).cloned().expect("it is running");
+    let lease = firing.lease().expect("it is running");
+    let report = if let Some(ping) = firing.definition.target.ping() {
+        let error = format!("the job started, and sent no result within {}", ping.grace);
+        Some(AttemptReport::new(AttemptResult::TimedOut, lease.started_at, &error))
+    } else {
+        firing.pending_report.0.as_deref().filter(|_| firing.awaits_timeout()).cloned()
+    };
+    if report.is_none() && matches!(lease.holder, Holder::Node(_)) {
+        release::excuse_waiters(cx, &firing);
+    }
+    end_attempt(cx, id, report.as_ref(), alternative);
+    true
 }
 
 /// Ends a firing that cannot run as failed. An attempt that sends nothing records the reason. Returns `false` if this
@@ -158,8 +195,9 @@ pub(super) fn end_attempt(
         Ok(at) => {
             phase::await_retry(cx, id, end, at, firing.next_placement(alternative, is_refusal, at));
             emit_attempt_ended(cx, &firing, report, AfterAttempt::Retry { at });
+            release::step_aside(cx, &firing);
             if !is_refusal {
-                lock::give_up(cx, &firing);
+                replay_lock::give_up(cx, &firing);
                 notice::attempt_failed(cx, &firing);
             }
             SettleResult::Retry(at)
@@ -167,7 +205,7 @@ pub(super) fn end_attempt(
         Err(state) => {
             end_firing(cx, &firing, report, state);
             // For a timer or a trigger, what is gone is often only the order or the user that its payload names.
-            let stands_for_schedule = match cx.has(Gate::GoneNeedsScheduledRun) {
+            let stands_for_schedule = match cx.has(ReplayGate::GoneNeedsScheduledRun) {
                 true => firing.kind.is_scheduled(),
                 false => !firing.is_notification(),
             };
@@ -186,7 +224,7 @@ fn throttle_host(cx: &mut ApplyContext<'_>, firing: &Firing, end: AttemptEnd) {
     let Some(schedule) = cx.state.schedule(firing.id.uid) else { return };
     if cx.has(ReplayGate::QueuesObeyRetryAfter) {
         let host = HostKey::new(schedule.name.namespace(), webhook);
-        let host = if cx.has(Gate::CanonicalThrottles) { host.canonical() } else { host };
+        let host = if cx.has(ReplayGate::CanonicalThrottles) { host.canonical() } else { host };
         let now = cx.commit.at;
         cx.state.throttles.extend(queue, host, requested.min(now + MAX_RETRY_AFTER), now);
     }
@@ -207,12 +245,12 @@ pub(super) fn end_overdue(cx: &mut ApplyContext<'_>, id: FiringId) -> bool {
     }
     // Without a leader, nothing can start. So the default time limit (without a `deadline`) counts from the
     // last change of leaders at the earliest.
-    let begin_by = firing.begin_by_from(cx.state.current_leader.since, cx.state.queue_grace());
+    let begin_by = firing.begin_by_from(cx.state.current_leader.since, cx.state.start_rules());
     if begin_by > now {
         cx.state.change_firing(id, |firing| firing.begin_by = begin_by);
         return false;
     }
-    let has_succeeded = cx.has(Gate::EarlyPingSucceeds) && ping::has_early_success(cx.state, &firing);
+    let has_succeeded = cx.has(ReplayGate::EarlyPingSucceeds) && ping::has_early_success(cx.state, &firing);
     if has_succeeded && !cx.can_grant() {
         return false;
     }
@@ -243,6 +281,9 @@ fn next_attempt(
     end: AttemptEnd,
     is_refusal: bool,
 ) -> Result<Timestamp, FiringResult> {
+    if firing.has_succeeded() {
+        return Err(FiringResult::Succeeded);
+    }
     let policy = &firing.definition.policy;
     let final_result = match end {
         AttemptEnd::Reported(AttemptResult::Succeeded) => return Err(FiringResult::Succeeded),
@@ -260,12 +301,15 @@ fn next_attempt(
     if firing.definition.target.ping().is_some() {
         return Err(final_result);
     }
+    // A gateway also gives up on a receiver that it cannot reach, so its timeout is worth one more request.
+    let is_first_gateway_timeout = firing.awaits_timeout() && firing.last_end != Some(end);
     // The receiver may still be at work. The next run makes up for a scheduled time, but nothing does for a timer.
     if policy.retry.is_auto.0
         && end == AttemptEnd::Reported(AttemptResult::TimedOut)
         && matches!(firing.definition.target, Target::Webhook(_))
         && firing.timer.0.is_none()
         && !firing.is_notification()
+        && !is_first_gateway_timeout
     {
         return Err(final_result);
     }
@@ -290,7 +334,7 @@ fn next_attempt(
             }
             // The user has asked for this end, and a deadline gives the same result with any delivery.
             AttemptEnd::Reported(AttemptResult::TimedOut)
-                if cx.has(Gate::DeadlineIsFinal)
+                if cx.has(ReplayGate::DeadlineIsFinal)
                     && firing.lease().is_some_and(|it| it.until >= firing.deadline()) =>
             {
                 return Err(final_result);
@@ -331,7 +375,7 @@ fn next_attempt(
         return Err(FiringResult::TimedOut);
     }
     // The job of a lost attempt has not failed, so the next run does not stand in for it.
-    let is_lost = end == AttemptEnd::LeaseEnded && cx.has(Gate::RetriesBesideNextRun);
+    let is_lost = end == AttemptEnd::LeaseEnded && cx.has(ReplayGate::RetriesBesideNextRun);
     if !is_lost && firing.yields_to_next_run(cx.commit.at, at, cx.state.format_level()) {
         return Err(final_result);
     }

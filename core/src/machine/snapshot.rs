@@ -13,13 +13,14 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::Machine;
 use crate::collections::fair_share::{Recent, StoredTenant};
-use crate::model::attempt::AttemptEnd;
+use crate::model::attempt::{AttemptEnd, AttemptReport};
 use crate::model::backfill::Backfill;
 use crate::model::definition::{Definition, ScheduleName};
 use crate::model::firing::Lock;
 use crate::model::firing::dead_letter::DeadLetterRecord;
 use crate::model::firing::{
-    CommitPoint, Firing, FiringId, FiringKind, Followers, MayHaveRun, Phase, RunsFor, UpstreamResult,
+    Claim, CommitPoint, Firing, FiringId, FiringKind, Followers, MayHaveRun, Phase, RunsFor, UpstreamResult,
+    Work,
 };
 use crate::model::follow_up::FollowUp;
 use crate::model::idempotency::CachedReply;
@@ -157,6 +158,9 @@ struct LiveFiring {
     lock: Since<11, Lock>,
     dead_letter: Since<11, Option<Arc<DeadLetterRecord>>>,
     last_success: Since<11, Option<Timestamp>>,
+    inherited_work: Since<12, Work>,
+    claim: Since<12, Option<Claim>>,
+    pending_report: Since<12, Option<Box<AttemptReport>>>,
     phase: Phase,
 }
 
@@ -425,6 +429,9 @@ impl LiveFiring {
             lock: firing.lock,
             last_success: firing.last_success,
             dead_letter: firing.dead_letter.clone(),
+            inherited_work: firing.inherited_work,
+            claim: firing.claim,
+            pending_report: firing.pending_report.clone(),
             phase: firing.phase.clone(),
         }
     }
@@ -468,6 +475,9 @@ impl LiveFiring {
             lock: self.lock,
             last_success: self.last_success,
             dead_letter: self.dead_letter,
+            inherited_work: self.inherited_work,
+            claim: self.claim,
+            pending_report: self.pending_report,
             phase,
         }
     }

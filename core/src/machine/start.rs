@@ -2,17 +2,18 @@
 
 use std::sync::Arc;
 
-use super::dropped::NotAdmitted;
-use super::overlap::{self, Admission};
+use super::dropped::{self, Canceller};
 use super::workers::{self, Recipients};
-use super::{ApplyContext, finish, maintenance, restore};
+use super::{ApplyContext, finish, lifecycle, maintenance, release, replay_admission, restore, waiting};
 use crate::model::definition::{Definition, Overlap};
 use crate::model::event::Event;
-use crate::model::firing::{Firing, FiringId, FiringKind, Lock, Phase, RunsFor, UpstreamResult};
+use crate::model::firing::{Firing, FiringId, FiringKind, Lock, Phase, RunsFor, UpstreamResult, Work};
 use crate::model::trace::TraceContext;
 use crate::primitives::format::{Gate, Needs, ReplayGate, Since};
-use crate::primitives::id::{AttemptNumber, Revision};
+use crate::primitives::id::{AttemptNumber, Revision, ScheduleUid};
+use crate::primitives::mutant::{self, Mutant};
 use crate::primitives::time::{Span, Timestamp};
+use crate::query::admission::{self, Admission, NotAdmitted};
 use crate::state::recovery_window::WorkOrigin;
 
 /// The data of a new firing.
@@ -32,8 +33,8 @@ pub(super) struct NewFiring {
     pub(super) trace: Option<TraceContext>,
     /// The origin of a follow-up, which its kind does not tell.
     pub(super) origin: Option<WorkOrigin<'static>>,
-    /// The overlap rule sets it.
-    pub(super) lock: Lock,
+    /// The work of the firing that it follows or repeats.
+    pub(super) inherited_work: Work,
 }
 
 impl NewFiring {
@@ -51,43 +52,92 @@ impl NewFiring {
             runs_for: RunsFor::default(),
             trace: None,
             origin: None,
-            lock: Lock::Ignored,
+            inherited_work: Work::Live,
         }
     }
 }
 
-/// Creates a firing if the overlap rule allows it. With `deliver: every_worker`, creates one for each worker, with
-/// consecutive run numbers. Returns the reason if there is none.
+/// Creates a firing if it is [admitted](admission), and ends those that it replaces. With `deliver: every_worker`, creates
+/// one for each worker. Returns the reason if there is none, and then changes nothing.
 pub(super) fn admit_and_start(
     cx: &mut ApplyContext<'_>,
-    mut new: NewFiring,
+    new: &NewFiring,
     mode: Overlap,
 ) -> Result<(), NotAdmitted> {
-    let uid = new.id.uid;
-    // A backfill has its own limit, and cannot return to a skipped time.
-    if !matches!(new.kind, FiringKind::Backfill(_))
-        && cx.state.schedule(uid).is_some_and(|schedule| cx.state.is_at_firing_limit(schedule, cx.commit.at))
-    {
-        return Err(NotAdmitted::NamespaceLimit);
+    if !cx.has(Gate::ExclusiveRuns) || mutant::is_on(Mutant::MergeBeforeAdmission) && mode == Overlap::Skip {
+        return replay_admission::admit_and_start(cx, new, mode);
     }
-    let is_for_all =
-        cx.state.schedule(uid).is_some_and(|schedule| schedule.definition.target.is_for_every_worker());
-    if !is_for_all || new.timer.is_some() {
-        let admission = overlap::admit(cx, &mut new, mode);
-        if admission == Admission::Skip {
-            return Err(NotAdmitted::Overlap);
+    let id = new.id;
+    let schedule = cx.state.schedule(id.uid).expect("a firing is asked for an existing schedule");
+    let mut firing = draft_as(cx, new, schedule.revision, schedule.definition.clone());
+    let admission = admission::admit(cx.state, schedule, &mut firing, mode)?;
+    let recipients = match firing.is_for_every_worker() {
+        true => Some(workers::recipients(cx, id.uid, new.worker.as_ref(), mode, &admission.merges)?),
+        false => None,
+    };
+
+    // Nothing has changed up to here, and nothing can refuse the firing from here on.
+    let has_replaced = replace(cx, id.uid, &admission);
+    match recipients {
+        Some(recipients) => start_on_each(cx, new, recipients),
+        None => {
+            insert(cx, Firing { claim: Since(admission.claim), ..firing }, new.delay, admission.is_blocked)
         }
-        start(cx, new, admission);
+    }
+    if !has_replaced && admission.queued_since.is_none() {
         return Ok(());
     }
-    let Recipients { present, away } = workers::recipients(cx, uid, new.worker.as_ref(), mode)?;
+    let firing = cx.state.firing(id).cloned().expect("an entry that replaces a firing also creates one");
+    let is_in_line = firing.phase == Phase::Ready || firing.waits_for_its_job();
+    if let Some(since) = admission.queued_since.filter(|_| is_in_line && firing.obeys_catch_up()) {
+        let since = since.min(cx.commit.at);
+        cx.state.change_firing(id, |firing| firing.queued_since = Since(Some(Box::new(since))));
+    }
+    // What it was to wait for may be gone.
+    release::after(cx, &firing);
+    Ok(())
+}
+
+/// Ends or stops the firings that an admitted one of the schedule `uid` replaces. Returns true if it ends any.
+fn replace(cx: &mut ApplyContext<'_>, uid: ScheduleUid, admission: &Admission) -> bool {
+    // The end of one firing can release the next, so each is read again.
+    let read = |cx: &ApplyContext<'_>, id| {
+        cx.state.firing(id).cloned().expect("a cancellation ends no other firing")
+    };
+    for merged in &admission.merges {
+        assert!(merged.is_idle() && merged.work() == Work::Live, "{:?} cannot be merged", merged.id);
+        waiting::cancel_missed(cx, &read(cx, merged.id));
+    }
+    for id in &admission.cancels {
+        cancel_for(cx, uid, &read(cx, *id));
+    }
+    for id in &admission.stops {
+        dropped::request_stop(cx, &read(cx, *id));
+    }
+    !admission.merges.is_empty() || !admission.cancels.is_empty()
+}
+
+/// Cancels a firing so that one of `uid` can replace it. That schedule is never deleted, because it is about to get one.
+pub(super) fn cancel_for(cx: &mut ApplyContext<'_>, uid: ScheduleUid, firing: &Firing) {
+    finish::cancel(cx, firing, Canceller::Overlap);
+    if firing.id.uid != uid {
+        lifecycle::remove_if_done(cx, firing.id.uid);
+    }
+}
+
+/// Creates a firing for each worker, with consecutive run numbers.
+pub(super) fn start_on_each(
+    cx: &mut ApplyContext<'_>,
+    new: &NewFiring,
+    Recipients { present, away }: Recipients,
+) {
     let mut id = new.id;
     let mut start_for = |worker| {
         // An earlier trigger for this time can have used some of the numbers.
         while cx.state.firing(id).is_some() {
             id.run.0 += 1;
         }
-        start(cx, NewFiring { id, worker: Some(worker), ..new.clone() }, Admission::Start);
+        start(cx, &NewFiring { id, worker: Some(worker), ..new.clone() });
         cx.state.firing(id).cloned()
     };
     for worker in present {
@@ -96,92 +146,103 @@ pub(super) fn admit_and_start(
     for firing in away.into_iter().filter_map(start_for).collect::<Vec<_>>() {
         finish::end_for_absence(cx, &firing);
     }
-    Ok(())
 }
 
-/// Creates a firing with the current definition of its schedule.
-pub(super) fn start(cx: &mut ApplyContext<'_>, new: NewFiring, admission: Admission) {
-    let Some(schedule) = cx.state.schedule(new.id.uid) else { return };
-    let (revision, definition) = (schedule.revision, schedule.definition.clone());
-    start_as(cx, new, admission, revision, definition);
+/// Creates a firing that no overlap rule applies to.
+pub(super) fn start(cx: &mut ApplyContext<'_>, new: &NewFiring) {
+    if let Some(firing) = draft(cx, new) {
+        insert(cx, firing, new.delay, false);
+    }
 }
 
-/// Creates a firing with the given definition.
-pub(super) fn start_as(
-    cx: &mut ApplyContext<'_>,
-    new: NewFiring,
-    admission: Admission,
+/// Returns a firing with the current definition of its schedule, which is not in the state yet.
+pub(super) fn draft(cx: &ApplyContext<'_>, new: &NewFiring) -> Option<Firing> {
+    let schedule = cx.state.schedule(new.id.uid)?;
+    Some(draft_as(cx, new, schedule.revision, schedule.definition.clone()))
+}
+
+/// Like [`draft`], with the given definition.
+pub(super) fn draft_as(
+    cx: &ApplyContext<'_>,
+    new: &NewFiring,
     revision: Revision,
     definition: Arc<Definition>,
-) {
-    let may_have_run = Since(restore::classify_new(cx, new.id, new.kind, new.origin));
-    let NewFiring {
-        id, kind, payload, cause, overtaken_at, delay, worker, timer, runs_for, trace, lock, ..
-    } = new;
-    let followers = Since(cx.state.followers_of(&definition));
-    let runs_for = Some(runs_for).filter(|it| *it != RunsFor::default() && cx.has(ReplayGate::LogicalTimes));
-    let now = cx.commit.at;
-    assert!(id.scheduled_at <= now, "a firing was created before its scheduled time");
-    let phase = match admission {
-        Admission::Hold | Admission::Skip => Phase::Blocked,
-        Admission::Start if id.scheduled_at + delay > now && definition.target.ping().is_none() => {
-            Phase::Waiting { until: id.scheduled_at + delay }
-        }
-        Admission::Start => Phase::Ready,
-    };
-    let recorded = Since(payload.clone().filter(|_| cx.has(ReplayGate::PayloadsInLedger)));
+) -> Firing {
+    let runs_for =
+        Some(new.runs_for).filter(|it| *it != RunsFor::default() && cx.has(ReplayGate::LogicalTimes));
     let is_queued_webhook = definition.target.queued_webhook().is_some() && cx.has(ReplayGate::SharedQueues)
-        || definition.target.host().is_some() && cx.has(Gate::OneGrace);
-    let mut firing = Firing {
-        id,
-        kind,
+        || definition.target.host().is_some() && cx.has(ReplayGate::OneGrace);
+    Firing {
+        id: new.id,
+        kind: new.kind,
         revision,
-        definition,
         decided: cx.commit,
-        payload,
-        cause,
-        next_scheduled_at: overtaken_at,
+        payload: new.payload.clone(),
+        cause: new.cause.clone(),
+        next_scheduled_at: new.overtaken_at,
         attempt: AttemptNumber(0),
         last_end: None,
         cancel_requested_at: None,
         begin_by: Timestamp::NEVER,
-        worker: worker.clone().map(Box::new),
+        worker: new.worker.clone().map(Box::new),
         is_on_hold: Since(false),
-        timer: Since(timer.clone()),
+        timer: Since(new.timer.clone()),
         is_slow: Since(false),
-        has_own_wait: Since(cx.has(ReplayGate::OwnWaits) && matches!(phase, Phase::Waiting { .. })),
+        has_own_wait: Since(false),
         runs_for: Since(runs_for.map(Box::new)),
-        may_have_run,
-        followers,
-        trace: Since(trace.map(Box::new)),
+        may_have_run: Since(restore::classify_new(cx, new.id, new.kind, new.origin)),
+        followers: Since(cx.state.followers_of(&definition)),
+        trace: Since(new.trace.map(Box::new)),
         checkpoint: Since(None),
         checkpoint_sequence: Since::default(),
         placement: Since(None),
         queued_since: Since(None),
         is_queued_webhook: Since(is_queued_webhook),
-        lock: Since(lock),
+        lock: Since(Lock::Ignored),
         dead_letter: Since(None),
         last_success: Since(None),
-        phase,
-    };
+        inherited_work: Since(if cx.has(Gate::ExclusiveRuns) { new.inherited_work } else { Work::Live }),
+        claim: Since(None),
+        pending_report: Since(None),
+        phase: Phase::Ready,
+        definition,
+    }
+}
+
+/// Gives a draft its first phase, and adds it to the state. `delay` is its jitter.
+pub(super) fn insert(cx: &mut ApplyContext<'_>, mut firing: Firing, delay: Span, is_blocked: bool) {
+    let (id, now, rules) = (firing.id, cx.commit.at, cx.state.start_rules());
+    assert!(id.scheduled_at <= now, "a firing was created before its scheduled time");
     let mut from = now.max(id.scheduled_at + delay);
-    if let Some(until) =
-        maintenance::held_until(cx, &firing).filter(|until| *until > from && firing.phase != Phase::Blocked)
-    {
-        (from, firing.phase, firing.has_own_wait) = (until, Phase::Waiting { until }, Since(false));
+    if is_blocked {
+        firing.phase = Phase::Blocked;
+    } else if let Some(until) = maintenance::held_until(cx, &firing).filter(|until| *until > from) {
+        (from, firing.phase) = (until, Phase::Waiting { until });
+    } else if from > now && firing.definition.target.ping().is_none() {
+        (firing.phase, firing.has_own_wait) =
+            (Phase::Waiting { until: from }, Since(cx.has(ReplayGate::OwnWaits)));
     }
-    let grace = cx.state.queue_grace();
+    if let Some(claim) = firing.claim.0.as_mut().filter(|_| firing.phase != Phase::Ready) {
+        claim.reserved_until = None;
+    }
     firing.begin_by = match firing.phase {
-        Phase::Blocked if lock == Lock::Ignored => firing.deadline(),
-        Phase::Blocked => firing.start_limit(now, grace),
-        Phase::Ready | Phase::Waiting { .. } | Phase::Running(_) => firing.begin_by_from(from, grace),
+        Phase::Blocked if firing.waits_for_its_job() => firing.start_limit(now, rules.grace),
+        Phase::Blocked => firing.deadline(),
+        Phase::Ready | Phase::Waiting { .. } | Phase::Running(_) => firing.begin_by_from(from, rules),
     };
-    cx.state.add_firing(firing);
-    cx.emit(Event::Fired { firing: id, revision, kind, payload: recorded, timer: Since(timer) });
-    if let Some(worker) = worker {
-        cx.emit(Event::WorkerAssigned { firing: id, worker });
+    cx.emit(Event::Fired {
+        firing: id,
+        revision: firing.revision,
+        kind: firing.kind,
+        payload: Since(firing.payload.clone().filter(|_| cx.has(ReplayGate::PayloadsInLedger))),
+        timer: firing.timer.clone(),
+        follows_item: Since(firing.inherited_work.0 == Work::Item),
+    });
+    if let Some(worker) = firing.worker.as_deref() {
+        cx.emit(Event::WorkerAssigned { firing: id, worker: worker.clone() });
     }
-    if let Some(period) = runs_for.and_then(|it| it.period) {
+    if let Some(period) = firing.period() {
         cx.emit(Event::PeriodAssigned { firing: id, period, needs: Needs });
     }
+    cx.state.add_firing(firing);
 }

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::alerts::problem;
 use super::decide::{self, Decision, Fire};
 use super::follow_up::{self, FireFollowUp};
-use super::{ApplyContext, defer, fixed_delay, join, lease, lifecycle, schedule, settle, timers};
+use super::{ApplyContext, defer, fixed_delay, join, lease, lifecycle, release, schedule, settle, timers};
 use crate::model::event::{Event, SkipReason};
 use crate::model::firing::{FiringId, FiringKind};
 use crate::model::placement::Alternative;
@@ -34,7 +34,7 @@ pub struct Tick {
     pub lease_ends: Vec<(FiringId, AttemptNumber)>,
     /// Pauses whose `until` has come.
     pub pause_ends: Vec<PauseEnd>,
-    /// Firings that have not started in time.
+    /// Firings that have not started in time, or within their reservation.
     pub overdue: Vec<FiringId>,
     /// Pending follow-ups.
     pub chains: Vec<FireFollowUp>,
@@ -116,7 +116,8 @@ pub(super) fn tick(cx: &mut ApplyContext<'_>, command: &Tick) -> Reply {
         }
     }
     for firing in &command.overdue {
-        if !settle::end_overdue(cx, *firing) {
+        let was_reserved = release::end_reservation(cx, *firing);
+        if !settle::end_overdue(cx, *firing) && !was_reserved {
             ticked.stale += 1;
         }
     }
@@ -151,10 +152,12 @@ fn extend_start_limits(cx: &mut ApplyContext<'_>, stalled_for: Span) {
     let now = cx.commit.at;
     let at_most = now + stalled_for.max(lease::AFTER_OUTAGE);
     let overdue = cx.state.due().deadlines().take_while(|(at, _)| *at <= now);
-    let waiting = overdue.filter_map(|(_, id)| cx.state.firing(id)).filter(|firing| firing.lease().is_none());
+    let waiting = overdue
+        .filter_map(|(_, id)| cx.state.firing(id))
+        .filter(|it| it.lease().is_none() && it.begin_by <= now);
     let waiting = waiting.filter(|it| !(mutant::is_on(Mutant::StallCancelsQueued) && it.can_be_missed()));
-    let grace = cx.state.queue_grace();
-    let limits: Vec<_> = waiting.map(|it| (it.id, it.begin_by_from(now, grace).min(at_most))).collect();
+    let rules = cx.state.start_rules();
+    let limits: Vec<_> = waiting.map(|it| (it.id, it.begin_by_from(now, rules).min(at_most))).collect();
     for (id, begin_by) in limits {
         cx.state.change_firing(id, |firing| firing.begin_by = begin_by);
     }

@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::overlap::{self, Admission};
 use super::start::{self, NewFiring};
 use super::{ApplyContext, defer, lifecycle, namespace};
 use crate::model::definition::ScheduleName;
@@ -214,12 +213,6 @@ fn fire(
     };
     let mode = cx.state.schedule(uid).map(|schedule| schedule.definition.policy.overlap).unwrap_or_default();
     let new = NewFiring::new(id.unwrap_or(id_of(ordinal)), FiringKind::Timer(Needs));
-    let mut new = NewFiring { payload, timer: Some(key), trace, ..new };
-    // Where the overlap rule would skip a scheduled time, a timer's firing is blocked instead, because timers are never
-    // skipped.
-    let admission = match overlap::admit(cx, &mut new, mode) {
-        Admission::Skip => Admission::Hold,
-        admission @ (Admission::Start | Admission::Hold) => admission,
-    };
-    start::start(cx, new, admission);
+    let new = NewFiring { payload, timer: Some(key), trace, ..new };
+    start::admit_and_start(cx, &new, mode).expect("no rule skips a timer");
 }

@@ -9,7 +9,6 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::alerts::notice;
-use super::dropped::NotAdmitted;
 use super::{ApplyContext, finish, lifecycle, release};
 use crate::model::attempt::{AttemptEnd, AttemptResult};
 use crate::model::definition::{Definition, NoticeKind, Overlap, WorkerSelection};
@@ -22,6 +21,7 @@ use crate::model::schedule::Schedule;
 use crate::primitives::format::{Needs, ReplayGate, Since};
 use crate::primitives::id::ScheduleUid;
 use crate::query;
+use crate::query::admission::NotAdmitted;
 use crate::query::worker::Job;
 use crate::state::notice::MAX_NAMED_WORKERS;
 use crate::state::outliers::OutlierKey;
@@ -120,7 +120,7 @@ fn end_firings_of(cx: &mut ApplyContext<'_>, group: &WorkerGroup, mut left: BTre
     let orphans = of_group.flat_map(|schedule| cx.state.live_firings_of(schedule.uid)).filter(is_orphan);
     for firing in orphans.cloned().collect::<Vec<_>>() {
         finish::end_for_absence(cx, &firing);
-        release::release_after(cx, &firing);
+        release::after(cx, &firing);
         lifecycle::remove_if_done(cx, firing.id.uid);
     }
 }
@@ -147,12 +147,13 @@ pub(super) fn check_selections(
 
 /// Returns the workers that get a firing of a schedule with `deliver: every_worker`: the live ones, or the
 /// `only` one of a re-run. The overlap rule counts for each worker: all modes except `allow` leave out those
-/// that have an unfinished firing of the schedule. Fails if none is left.
+/// that have an unfinished firing of the schedule, apart from those that are `gone`. Fails if none is left.
 pub(super) fn recipients(
     cx: &ApplyContext<'_>,
     uid: ScheduleUid,
     only: Option<&Arc<str>>,
     mode: Overlap,
+    gone: &[Arc<Firing>],
 ) -> Result<Recipients, NotAdmitted> {
     let (mut workers, away) = match (only, cx.state.schedule(uid)) {
         (Some(worker), _) => (vec![worker.clone()], Vec::new()),
@@ -163,7 +164,10 @@ pub(super) fn recipients(
         return Err(NotAdmitted::NoWorker);
     }
     if mode != Overlap::Allow {
-        let unfinished = cx.state.live_firings_of(uid).filter(|firing| !firing.is_notification());
+        let unfinished = cx
+            .state
+            .live_firings_of(uid)
+            .filter(|firing| !firing.is_notification() && gone.iter().all(|it| it.id != firing.id));
         let busy: BTreeSet<&str> =
             unfinished.filter_map(|firing| firing.worker.as_deref()).map(|worker| &**worker).collect();
         workers.retain(|worker| !busy.contains(&**worker));

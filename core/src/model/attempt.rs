@@ -19,6 +19,9 @@ pub(crate) const MAX_STORED_TEXT: usize = 16 * 1024;
 /// The longest timeout of a request that its first lease covers. For a longer one, the node renews the lease.
 pub const UNRENEWED_TIMEOUT: Span = Span::from_secs(30);
 
+/// The duration of the lease of such a request, including the time to report its result.
+pub const NODE_LEASE: Span = Span::from_secs(40);
+
 /// Returns the last `max` bytes of a text, or slightly fewer to start at a character boundary.
 pub fn tail(text: &str, max: usize) -> &str {
     let mut start = text.len().saturating_sub(max);

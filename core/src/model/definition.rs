@@ -15,7 +15,7 @@ use std::sync::Arc;
 use litemap::LiteMap;
 use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::primitives::format::{FormatVersion, Gate, Since};
+use crate::primitives::format::{FormatVersion, ReplayGate, Since};
 use crate::primitives::time::{Span, Timestamp};
 use crate::recurrence::occurrences::{CalendarLookup, Occurrences, ParseCache, SpecError};
 use crate::recurrence::spec::{Exclusion, Spec, Window};
@@ -159,7 +159,7 @@ impl Definition {
         let rule = self.policy.catch_up;
         let is_one_off = || !self.specs.is_empty() && self.single_times().count() == self.specs.len();
         let keeps_all = rule.window.is_none()
-            && format.has(Gate::OneOffsOutlastHolds)
+            && format.has(ReplayGate::OneOffsOutlastHolds)
             && (rule.mode == CatchUpMode::All || rule.mode == CatchUpMode::Latest && is_one_off());
         if keeps_all || self.fixed_delay().is_some() { CatchUp::UNLIMITED } else { rule }
     }

@@ -73,6 +73,8 @@ pub enum Event {
         payload: Since<5, Option<Box<str>>>,
         /// The key of its timer.
         timer: Since<5, Option<Box<str>>>,
+        /// Whether it is a follow-up of an item, or repeats one.
+        follows_item: Since<12, bool>,
     },
     /// Consecutive scheduled times were skipped.
     Skipped {

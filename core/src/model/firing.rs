@@ -3,7 +3,9 @@
 //! The id is derived from the schedule and the scheduled time. If two leaders propose the same firing, it
 //! exists once.
 
+mod claim;
 pub mod dead_letter;
+mod work;
 
 use std::fmt;
 use std::str::FromStr;
@@ -11,15 +13,18 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::claim::Claim;
+pub(crate) use self::claim::{Line, Position};
 use self::dead_letter::DeadLetterRecord;
-use super::attempt::{AttemptEnd, Lease};
+pub use self::work::Work;
+use super::attempt::{AttemptEnd, AttemptReport, AttemptResult, Lease};
 use super::definition::{
     CatchUp, CatchUpMode, Deadline, Definition, Delivery, LEASE_WITHIN, Overlap, SEND_WITHIN, ScheduleName,
     Target,
 };
 use super::placement::Placement;
 use super::trace::TraceContext;
-use crate::primitives::format::{Needs, Since};
+use crate::primitives::format::{FormatVersion, Gate, Needs, Since};
 use crate::primitives::id::{AttemptNumber, BackfillId, Epoch, LogIndex, RerunNumber, Revision, ScheduleUid};
 use crate::primitives::mutant::{self, Mutant};
 use crate::primitives::time::{Span, Timestamp};
@@ -178,6 +183,8 @@ pub struct UpstreamResult {
     pub worker: Since<6, Option<Arc<str>>>,
     /// Whether a cluster that was lost before a restore may have had this result too.
     pub may_have_run: Since<7, MayHaveRun>,
+    /// The work of the firing, which its follow-ups inherit.
+    pub work: Since<12, Work>,
 }
 
 /// The logical time and the period of a firing, where they do not follow from its scheduled time or its cause.
@@ -258,18 +265,23 @@ pub struct Firing {
     pub queued_since: Since<10, Option<Box<Timestamp>>>,
     /// Whether it waits for a node to send it, and `catch_up.in_queue` can cancel it as it can the firings of workers.
     pub is_queued_webhook: Since<10, bool>,
+    /// Only format version 11 uses it.
     pub lock: Since<11, Lock>,
     /// The dead letter that a re-run has taken off the list. It returns there if the re-run is cancelled.
     pub dead_letter: Since<11, Option<Arc<DeadLetterRecord>>>,
-    /// The latest scheduled time for which its schedule had succeeded when its first attempt started. It is not fixed at the
-    /// decision, because the run before it may have been active then.
+    /// The last success that its last attempt was told: the latest scheduled time for which its schedule had done its work.
     pub last_success: Since<11, Option<Timestamp>>,
+    /// The work of the firing that it follows or repeats. [`Firing::work`] says what its own is.
+    pub inherited_work: Since<12, Work>,
+    /// `None` if it can run beside any firing, or while a strict overlap rule blocks it.
+    pub claim: Since<12, Option<Claim>>,
+    /// A report that takes effect when the running attempt ends: the late success of an earlier attempt, or the timeout of a
+    /// gateway.
+    pub pending_report: Since<12, Option<Box<AttemptReport>>>,
     pub phase: Phase,
 }
 
-/// The part of a firing in the lock of `overlap: auto`, which a schedule or a concurrency key has.
-///
-/// Unlike the strict overlap rules, the lock prefers starting the next run to waiting for one that makes no progress.
+/// The part of a firing in the lock that `overlap: auto` had in format version 11.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Lock {
     /// It does not wait for the lock. If it is a scheduled run or has the key, it still holds up those that do.
@@ -279,6 +291,14 @@ pub enum Lock {
     Claimed,
     /// Others can go ahead, because it waits for a retry, or its node or worker is out of contact.
     Yielded,
+}
+
+/// What decides, besides its definition, how long a firing can wait to start.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct StartRules {
+    /// See [`MachineState::queue_grace`](crate::state::MachineState::queue_grace).
+    pub(crate) grace: Span,
+    pub(crate) format: FormatVersion,
 }
 
 impl CatchUp {
@@ -442,16 +462,21 @@ impl Firing {
         self.runs_for.0.as_ref()?.period
     }
 
-    /// Returns the value of [`Firing::begin_by`] if the next attempt can start at `from`. `grace` is
-    /// [`MachineState::queue_grace`](crate::state::MachineState::queue_grace).
-    pub(crate) fn begin_by_from(&self, from: Timestamp, grace: Span) -> Timestamp {
-        if let Some(at) = self.missed_at(from, grace) {
+    /// Returns the value of [`Firing::begin_by`] if the next attempt can start at `from`.
+    pub(crate) fn begin_by_from(&self, from: Timestamp, rules: StartRules) -> Timestamp {
+        if let Some(at) = self.missed_at(from, rules.grace) {
             return at.min(self.deadline());
         }
         match (self.definition.policy.deadline, &self.definition.target) {
             (_, Target::Ping(ping, _)) => (from + ping.grace).min(self.deadline()),
             // The limits of a queue can delay a firing for any time.
             (_, Target::Webhook(webhook)) if webhook.queue.0.is_some() => self.deadline(),
+            // So can the limits of the nodes, and no later run makes up for an item.
+            (_, Target::Webhook(_))
+                if self.work() == Work::Item && rules.format.has(Gate::ItemsOutlastLimits) =>
+            {
+                self.deadline()
+            }
             (Deadline::Unset, Target::Webhook(_) | Target::Backup(..)) => from + SEND_WITHIN,
             (Deadline::Unset, _) if self.worker.is_some() => from + LEASE_WITHIN,
             _ => self.deadline(),
@@ -460,9 +485,13 @@ impl Firing {
 
     /// Returns true if it is for a time of the schedule, has not started, and `catch_up` applies to its wait.
     pub(crate) fn can_be_missed(&self) -> bool {
+        self.kind.is_scheduled() && self.obeys_catch_up()
+    }
+
+    /// Returns true if it has not started, and `catch_up` applies to the waits of its schedule.
+    pub(crate) fn obeys_catch_up(&self) -> bool {
         self.definition.policy.catch_up.in_queue.0
             && self.counted_attempts() == 0
-            && self.kind.is_scheduled()
             && (self.definition.target.queue().is_some() || self.is_queued_webhook.0)
     }
 
@@ -488,9 +517,29 @@ impl Firing {
         }
     }
 
-    /// Returns true if it holds up the firings that wait for its [`Lock`].
-    pub fn holds_lock(&self) -> bool {
-        self.phase != Phase::Blocked && self.lock.0 != Lock::Yielded
+    /// Returns true if it is blocked because another firing holds its job or its key, and not by a strict overlap rule.
+    pub(crate) fn waits_for_its_job(&self) -> bool {
+        self.phase == Phase::Blocked && (self.claim.0.is_some() || self.lock.0 != Lock::Ignored)
+    }
+
+    /// Returns true if it is a run of its schedule, and has no running attempt.
+    pub(crate) const fn is_idle(&self) -> bool {
+        self.lease().is_none() && !self.is_notification()
+    }
+
+    /// Returns true if it is one of several firings that go to one worker each. A timer goes to any one worker.
+    pub(crate) fn is_for_every_worker(&self) -> bool {
+        self.definition.target.is_for_every_worker() && self.timer.0.is_none()
+    }
+
+    /// Returns true if an earlier attempt has succeeded while a later one is running.
+    pub fn has_succeeded(&self) -> bool {
+        self.pending_report.0.as_ref().is_some_and(|report| report.result == AttemptResult::Succeeded)
+    }
+
+    /// Returns true if a gateway has given up on its request, so that it only waits for its own timeout.
+    pub fn awaits_timeout(&self) -> bool {
+        self.pending_report.0.as_ref().is_some_and(|report| report.result == AttemptResult::TimedOut)
     }
 
     /// Returns its position among the firings that wait for their first attempt.

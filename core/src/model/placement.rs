@@ -57,6 +57,11 @@ pub struct Placement {
 }
 
 impl Placement {
+    /// Returns true if the next attempt prefers some workers to others.
+    pub(crate) const fn names_workers(&self) -> bool {
+        !self.failed_on.is_empty() || !self.refused_by.is_empty()
+    }
+
     fn names(&self, worker: &str) -> bool {
         self.failed_on.iter().chain(&self.refused_by).any(|name| **name == *worker)
     }

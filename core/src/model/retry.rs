@@ -3,7 +3,7 @@
 
 use super::definition::RetryPolicy;
 use super::firing::{Firing, FiringId};
-use crate::primitives::format::{FormatVersion, Gate};
+use crate::primitives::format::{FormatVersion, ReplayGate};
 use crate::primitives::hash::mix;
 use crate::primitives::id::AttemptNumber;
 use crate::primitives::time::{Span, Timestamp};
@@ -32,7 +32,7 @@ impl Firing {
         if !policy.until_next || self.next_scheduled_at.is_none_or(|next| retry_at < next) {
             return false;
         }
-        if !format.has(Gate::RetriesBesideNextRun) {
+        if !format.has(ReplayGate::RetriesBesideNextRun) {
             return true;
         }
         // Only the backoff counts, so that a slow attempt or a wait for a worker does not use up the period.

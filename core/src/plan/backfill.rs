@@ -48,6 +48,11 @@ pub trait FiringHistory {
         None
     }
 
+    /// Returns true if a firing was a follow-up of an item, or has repeated one.
+    fn follows_item(&self, _firing: FiringId) -> bool {
+        false
+    }
+
     /// Returns the firings that have led to this one, the nearest first.
     fn causes(&self, firing: FiringId) -> Vec<FiringId> {
         std::iter::successors(self.cause(firing), |cause| self.cause(*cause))

@@ -66,7 +66,9 @@ impl Planner {
             causes.extend(letter.chain_time().map(|scheduled_at| FiringId { scheduled_at, ..first }));
         }
         let runs_for = Since(self.runs_for(state, schedule, firing.scheduled_at, &causes));
-        Ok(Operation::Rerun(Rerun { worker: worker.flatten(), runs_for, ..body }))
+        let follows_item =
+            Since(letter.map_or_else(|| past.follows_item(firing), |letter| letter.follows_item.0));
+        Ok(Operation::Rerun(Rerun { worker: worker.flatten(), runs_for, follows_item, ..body }))
     }
 
     /// Plans a firing now, for a scheduled time that is not in the future.
@@ -115,14 +117,13 @@ impl Planner {
 
 /// Lets a re-run that the cluster starts by itself count as the scheduled run of a fixed delay, if `firing` was that.
 pub fn as_restart(state: &MachineState, firing: FiringId, planned: Operation) -> Operation {
-    let is_scheduled_run = state.has(Gate::DelayFromActualEnd)
-        && state.schedule(firing.uid).is_some_and(|it| it.definition.fixed_delay().is_some())
+    let is_scheduled_run = state.schedule(firing.uid).is_some_and(|it| it.definition.fixed_delay().is_some())
         && state.dead_letters().get(firing).is_some_and(|letter| letter.kind.starts_delay());
     match planned {
         // The next scheduled run can have started already, and two of them never overlap.
         Operation::Rerun(rerun) if is_scheduled_run => Operation::Rerun(Rerun {
             kind: FiringKind::Restart(Needs),
-            overlap: Some(Overlap::QueueAll),
+            overlap: Some(if state.has(Gate::ExclusiveRuns) { Overlap::AUTO } else { Overlap::QueueAll }),
             ..rerun
         }),
         other => other,
@@ -159,6 +160,7 @@ fn body(
         worker: None,
         timer: Since(None),
         runs_for: Since::default(),
+        follows_item: Since(false),
         trace: Since(overrides.trace),
         request,
     }

@@ -46,9 +46,9 @@ impl FormatVersion {
     pub const OLDEST: Self = Self(4);
     /// The version of the previous release, and the oldest at which a cluster runs. A leader switches to it before it
     /// proposes anything else.
-    pub const PREVIOUS: Self = Self(10);
+    pub const PREVIOUS: Self = Self(11);
     /// The newest version that this program reads and writes.
-    pub const NEWEST: Self = Self(11);
+    pub const NEWEST: Self = Self(12);
 
     /// Returns true if this program reads and writes this version.
     pub fn is_known(self) -> bool {

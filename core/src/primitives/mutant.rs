@@ -86,16 +86,24 @@ pub enum Mutant {
     PausedTimesUnrecorded,
     /// An `at_most_once` job is retried when its lease ends.
     LostCommandRetried,
-    /// With `overlap: auto`, scheduled runs do not wait for each other.
+    /// With `overlap: auto`, runs do not wait for each other.
     AutoTakesNoLock,
     /// A run that has waited for the failover grace is cancelled, although no newer one replaces it.
     LatestRunExpires,
-    /// A run whose node or worker is out of contact holds up the next ones until its lease ends.
-    SilentRunKeepsLock,
+    /// A run holds its job for only five seconds.
+    LongRunReleasesJob,
+    /// With `overlap: auto`, only scheduled runs wait for each other.
+    TriggerRunsBeside,
+    /// A run that waits for a worker blocks the later ones of its job and its key without a limit.
+    WaitingRunHoldsJob,
+    /// With `overlap: skip`, waiting runs are merged before it is known whether the new one is admitted.
+    MergeBeforeAdmission,
+    /// A success is rejected if a later attempt has started.
+    OvertakenSuccessDropped,
 }
 
 impl Mutant {
-    pub const ALL: [Self; 34] = [
+    pub const ALL: [Self; 38] = [
         Self::NoDuplicateRefusal,
         Self::NoEpochCheck,
         Self::MarkBeforeCommit,
@@ -129,7 +137,11 @@ impl Mutant {
         Self::LostCommandRetried,
         Self::AutoTakesNoLock,
         Self::LatestRunExpires,
-        Self::SilentRunKeepsLock,
+        Self::LongRunReleasesJob,
+        Self::TriggerRunsBeside,
+        Self::WaitingRunHoldsJob,
+        Self::MergeBeforeAdmission,
+        Self::OvertakenSuccessDropped,
     ];
 
     /// Returns the name on command lines and in reports.
@@ -168,7 +180,11 @@ impl Mutant {
             Self::LostCommandRetried => "lost-command-retried",
             Self::AutoTakesNoLock => "auto-takes-no-lock",
             Self::LatestRunExpires => "latest-run-expires",
-            Self::SilentRunKeepsLock => "silent-run-keeps-lock",
+            Self::LongRunReleasesJob => "long-run-releases-job",
+            Self::TriggerRunsBeside => "trigger-runs-beside",
+            Self::WaitingRunHoldsJob => "waiting-run-holds-job",
+            Self::MergeBeforeAdmission => "merge-before-admission",
+            Self::OvertakenSuccessDropped => "overtaken-success-dropped",
         }
     }
 

@@ -26,7 +26,7 @@ use super::hold::{self, Hold};
 use super::worker::Job;
 use crate::model::attempt::Holder;
 use crate::model::definition::{Action, ScheduleName};
-use crate::model::firing::{Firing, FiringId, FiringKind, FiringResult, Phase};
+use crate::model::firing::{Firing, FiringId, FiringResult, Phase, Work};
 use crate::model::schedule::{RecentFiring, Schedule, ScheduleState};
 use crate::primitives::time::{Span, Timestamp};
 use crate::query::{self, QueueLimit};
@@ -315,9 +315,8 @@ impl HealthContext<'_> {
     /// A firing could start, and no worker or node takes it. Waiting for a limit of its queue counts as a miss instead.
     fn not_started(self, schedule: &Schedule, firings: &[&Firing]) -> Option<Condition> {
         let ready = firings.iter().filter(|firing| !self.is_limited(firing)).filter_map(|firing| {
-            // A backfill creates more firings than can start.
-            let last_success =
-                schedule.last_success_at().filter(|_| matches!(firing.kind, FiringKind::Backfill(_)));
+            // A backfill or a series of re-runs creates more firings than can start.
+            let last_success = schedule.last_success_at().filter(|_| firing.work() == Work::Past);
             Some((firing.ready_at()?.max(last_success.unwrap_or(Timestamp::EPOCH)), *firing))
         });
         let (ready_at, firing) = ready.min_by_key(|(at, _)| *at)?;
@@ -385,7 +384,7 @@ impl HealthContext<'_> {
         let loss = missed.and_then(|missed| missed.loss);
         let due = || firings.iter().copied().filter(|firing| due_since(firing) <= self.now);
         let failed = due().map(failed_attempts).max().unwrap_or(0);
-        let piled = due().filter(|firing| is_first_of_its_time(firing)).skip(1).count() as u64;
+        let piled = due().filter(|firing| is_in_backlog(firing)).skip(1).count() as u64;
         let is_held_up = due().any(|firing| firing.phase == Phase::Blocked || self.is_limited(firing));
         // On one of many machines, a job can hang while it succeeds on the others.
         let alone =
@@ -482,10 +481,11 @@ fn failed_attempts(firing: &Firing) -> u64 {
     u64::from(firing.counted_attempts()) - u64::from(firing.lease().is_some())
 }
 
-/// Returns true for one firing of each scheduled time. Triggers and timers are left out, because it is normal for them
-/// to run concurrently.
-const fn is_first_of_its_time(firing: &Firing) -> bool {
-    firing.kind.is_scheduled() && firing.id.run.0 == 0
+/// Returns true for one firing of each live run that should not be pending beside another. It is normal for items to run
+/// concurrently, and for a backfill to wait.
+const fn is_in_backlog(firing: &Firing) -> bool {
+    let is_first_of_its_time = firing.kind.is_scheduled() && firing.id.run.0 == 0;
+    matches!(firing.work(), Work::Live) && (is_first_of_its_time || firing.claim.0.is_some())
 }
 
 impl HealthContext<'_> {

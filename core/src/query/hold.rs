@@ -94,7 +94,7 @@ impl Kind {
             Self::QueuePause => (Times::Wait, Timers::Stay, true, true, true),
             Self::Freeze => (Times::Skipped, Timers::Stay, true, true, true),
             Self::FreezeWithCatchUp => (Times::CatchUp, Timers::Stay, true, true, true),
-            Self::Overlap | Self::Key => (Times::Overlap, Timers::Wait, false, true, false),
+            Self::Overlap | Self::Key => (Times::Overlap, Timers::Wait, true, true, false),
             Self::QueueLimit => (Times::Wait, Timers::Wait, true, true, false),
             Self::NamespaceLimit => (Times::Skipped, Timers::Run, false, true, false),
             Self::Upstream => (Times::Wait, Timers::Run, false, false, false),
@@ -217,7 +217,7 @@ pub fn for_firing<'a>(state: &'a MachineState, firing: &'a Firing, now: Timestam
     match firing.phase {
         _ if firing.is_on_hold.0 => Some(Hold::Pause(None)),
         Phase::Running(_) => None,
-        Phase::Blocked => Some(blocker(state, firing)),
+        Phase::Blocked => Some(blocker(state, firing, now)),
         Phase::Ready | Phase::Waiting { .. } => (state
             .freeze_of(firing, now)
             .map(|freeze| Hold::Freeze(freeze)))
@@ -231,8 +231,8 @@ fn queue_pause<'a>(state: &'a MachineState, definition: &'a Definition) -> Optio
     Some(Hold::QueuePause(name, state.queue(name)?.paused.as_ref()?.at))
 }
 
-fn blocker<'a>(state: &MachineState, blocked: &Firing) -> Hold<'a> {
-    if let Some(holder) = query::lock::holder_for(state, blocked) {
+fn blocker<'a>(state: &MachineState, blocked: &Firing, now: Timestamp) -> Hold<'a> {
+    if let Some(holder) = query::blocking::blocker(state, blocked, now.max(state.clock())).map(|it| it.id) {
         return if holder.uid == blocked.id.uid { Hold::Overlap(Some(holder)) } else { Hold::Key(holder) };
     }
     let mut own = state.live_firings_of(blocked.id.uid).take(SEARCHED);

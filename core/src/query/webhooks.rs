@@ -9,7 +9,7 @@ use std::sync::Arc;
 use super::Taker;
 use super::worker::with_served;
 use crate::model::firing::{Firing, FiringId};
-use crate::primitives::format::Gate;
+use crate::primitives::format::ReplayGate;
 use crate::primitives::id::ScheduleUid;
 use crate::primitives::time::Timestamp;
 use crate::state::MachineState;
@@ -127,7 +127,7 @@ pub(super) fn opens_at(state: &MachineState, queue: &str, host: &HostKey) -> Opt
         return None;
     }
     let throttles = state.throttles();
-    let is_shared = state.has(Gate::CanonicalThrottles) && throttles.has_queue(queue);
+    let is_shared = state.has(ReplayGate::CanonicalThrottles) && throttles.has_queue(queue);
     let shared = is_shared.then(|| throttles.until(queue, &host.canonical())).flatten();
     Some(throttles.until(queue, host).max(shared).unwrap_or(Timestamp::EPOCH))
 }

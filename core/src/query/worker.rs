@@ -11,7 +11,7 @@ use crate::model::definition::Definition;
 use crate::model::firing::{Firing, FiringId};
 use crate::model::queue::Namespaces;
 use crate::model::schedule::Schedule;
-use crate::primitives::format::Gate;
+use crate::primitives::format::ReplayGate;
 use crate::primitives::time::Timestamp;
 use crate::state::MachineState;
 use crate::state::due::{Served, WorkerRef};
@@ -92,7 +92,7 @@ impl<'a> Job<'a> {
 /// Returns true if a queue lets any of its workers run the restricted commands of a namespace that can use it: it lists its
 /// namespaces, or belongs to this one.
 pub fn admits(state: &MachineState, queue: &str, namespace: &str) -> bool {
-    !state.has(Gate::CommandAdmission)
+    !state.has(ReplayGate::CommandAdmission)
         || state.queue(queue).is_some_and(|queue| !queue.settings.namespaces.0.is_all())
         || queue.strip_prefix(namespace).is_some_and(|rest| rest.starts_with('.'))
 }
@@ -209,7 +209,7 @@ pub(super) fn with_served<T>(
     };
     // The index does not keep these apart. As with an outlier, the search gives up on a namespace that has a backlog of them.
     let skips_commands = taker.is_some_and(|(_, allowed)| allowed.is_all())
-        && state.has(Gate::CommandAdmission)
+        && state.has(ReplayGate::CommandAdmission)
         && state.due().queued().has_restricted_commands(queue);
     let avoids = |id| {
         if skips_commands && job(id).is_some_and(|job| job.needs_admission(state)) {
@@ -229,6 +229,20 @@ pub(super) fn with_served<T>(
         by_namespace: skips_commands
             || taker.is_some_and(|(worker, _)| is_served_last(state, queue, worker.name, now)),
     })
+}
+
+/// Returns true if a worker that asks a queue for work can get this firing.
+pub(crate) fn is_served(
+    state: &MachineState,
+    queue: &Arc<str>,
+    taker: Taker<'_>,
+    firing: &Firing,
+    now: Timestamp,
+) -> bool {
+    firing.definition.target.queue() == Some(queue)
+        && with_served(state, queue, Some(taker), now, |served| {
+            (served.accepts)(firing.id) && !(served.avoids)(firing.id)
+        })
 }
 
 /// Returns the first firings that are ready for a worker and wait for another one, each with the reason.

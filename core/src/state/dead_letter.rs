@@ -156,6 +156,7 @@ mod tests {
 
     fn letter(uid: u64, scheduled_at: i64, ended_at: i64) -> Arc<DeadLetterRecord> {
         Arc::new(DeadLetterRecord {
+            follows_item: Default::default(),
             firing: FiringId {
                 uid: ScheduleUid(uid),
                 scheduled_at: Timestamp::from_millis(scheduled_at),

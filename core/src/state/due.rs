@@ -17,11 +17,11 @@ use smol_str::SmolStr;
 use crate::model::attempt::Holder;
 use crate::model::backfill::Backfill;
 use crate::model::definition::{QueueTarget, Webhook};
-use crate::model::firing::{ConcurrencyGroup, Firing, FiringId, FiringKind, Phase};
+use crate::model::firing::{ConcurrencyGroup, Firing, FiringId, FiringKind, Line, Lock, Phase, Position};
 use crate::model::queue::QueueSettings;
 use crate::model::schedule::{Schedule, ScheduleState};
 use crate::model::secret::Secret;
-use crate::primitives::format::{FormatVersion, ReplayGate};
+use crate::primitives::format::{FormatVersion, Gate, ReplayGate};
 use crate::primitives::id::{BackfillId, LogIndex, RerunNumber, ScheduleUid};
 use crate::primitives::time::Timestamp;
 use queued::{FiringRoute, QueueKey, Requirement};
@@ -34,7 +34,22 @@ pub use sends::{DispatchIndex, HostIndex, WaitingCounts};
 const FIRST: FiringId =
     FiringId { uid: ScheduleUid(0), scheduled_at: Timestamp::from_millis(i64::MIN), run: RerunNumber(0) };
 
+/// No firing has an earlier position.
+const FRONT: Position = (FIRST.scheduled_at, LogIndex(0), FIRST);
+
 type Schedules = OrdMap<ScheduleUid, Arc<Schedule>>;
+
+/// What an unblocked firing means for the others of its concurrency key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Standing {
+    Running,
+    /// It has a claim, and can start at this time.
+    Due(Timestamp),
+    /// It blocks no firing with a claim. Older format versions depend on the order of the ids, so their firings are all here.
+    Passive,
+    /// It has yielded the lock of format version 11.
+    Yielded,
+}
 
 /// The due indexes. They are separate, so that an entry of a schedule takes only 16 bytes. A long backlog of
 /// firings does not slow down ticks.
@@ -45,7 +60,7 @@ pub struct DueIndex {
     schedules: OrdSet<(Timestamp, ScheduleUid)>,
     /// For ticks: when a lease ends.
     leases: OrdSet<(Timestamp, FiringId)>,
-    /// For ticks: when a firing without a running attempt times out, or a running one is slow.
+    /// For ticks: when a firing without a running attempt times out or loses its reservation, or a running one is slow.
     deadlines: OrdSet<(Timestamp, FiringId)>,
     /// For ticks: when the replaced text of a secret is removed.
     secrets: OrdSet<(Timestamp, Arc<str>)>,
@@ -65,10 +80,14 @@ pub struct DueIndex {
     queued_webhooks: OrdMap<(ScheduleUid, Arc<str>, SmolStr), WaitingCounts>,
     /// Whether webhooks count towards the limits of their key and their namespace in a queue (`ReplayGate::SharedQueues`).
     shares_limits: bool,
-    /// Firings that are blocked by earlier ones, in the order of their decision, or of those that they replace.
-    blocked: OrdSet<(ConcurrencyGroup, Timestamp, LogIndex, FiringId)>,
-    /// Unfinished, unblocked firings of schedules with a concurrency key. Those that have yielded its lock come last.
-    keyed: OrdSet<(Arc<str>, bool, FiringId)>,
+    /// Whether firings have claims (`Gate::ExclusiveRuns`).
+    has_claims: bool,
+    /// Firings that are blocked by earlier ones, in the order in which they are released.
+    blocked: OrdSet<(ConcurrencyGroup, Line, Position)>,
+    /// The number of blocked firings that each schedule has in each group.
+    blocked_groups: OrdMap<(ScheduleUid, ConcurrencyGroup), u32>,
+    /// Unfinished, unblocked firings of schedules with a concurrency key.
+    keyed: OrdSet<(Arc<str>, Standing, FiringId)>,
     /// The number of timers of each schedule that are being retried.
     retried_timers: OrdMap<ScheduleUid, u32>,
     /// For workers: their running firings that [may have crashed a worker](Firing::is_suspect) before.
@@ -85,9 +104,10 @@ impl DueIndex {
         index
     }
 
-    /// Sets the format of the state. The index must not contain a webhook in a queue.
+    /// Sets the format of the state. The index must not contain a firing whose entries depend on the change.
     pub(crate) fn set_format(&mut self, format: FormatVersion) {
         self.shares_limits = format.has(ReplayGate::SharedQueues);
+        self.has_claims = format.has(Gate::ExclusiveRuns);
     }
 
     /// Adds a schedule. If it is in the index already, call [`DueIndex::remove`] first.
@@ -117,6 +137,7 @@ impl DueIndex {
         match &firing.phase {
             Phase::Blocked => {
                 self.blocked.insert(blocked_entry(firing));
+                self.count_blocked(firing, 1);
                 return;
             }
             Phase::Running(lease) => {
@@ -138,7 +159,7 @@ impl DueIndex {
                 }
             }
         }
-        self.keyed.extend(keyed_entry(firing));
+        self.keyed.extend(self.keyed_entry(firing));
     }
 
     /// Removes a firing. Its state must be the same as when it was added.
@@ -154,6 +175,7 @@ impl DueIndex {
         match &firing.phase {
             Phase::Blocked => {
                 self.blocked.remove(&blocked_entry(firing));
+                self.count_blocked(firing, -1);
                 return;
             }
             Phase::Running(lease) => {
@@ -174,7 +196,26 @@ impl DueIndex {
                 }
             }
         }
-        keyed_entry(firing).iter().for_each(|entry| _ = self.keyed.remove(entry));
+        self.keyed_entry(firing).iter().for_each(|entry| _ = self.keyed.remove(entry));
+    }
+
+    fn keyed_entry(&self, firing: &Firing) -> Option<(Arc<str>, Standing, FiringId)> {
+        let key = firing.definition.concurrency_key.clone()?;
+        let standing = match firing.ready_at() {
+            _ if firing.lock.0 == Lock::Yielded => Standing::Yielded,
+            _ if self.has_claims && firing.lease().is_some() => Standing::Running,
+            Some(at) if firing.claim.0.is_some() => Standing::Due(at),
+            Some(_) | None => Standing::Passive,
+        };
+        Some((key, standing, firing.id))
+    }
+
+    fn count_blocked(&mut self, firing: &Firing, by: i32) {
+        let key = (firing.id.uid, firing.concurrency_group());
+        match self.blocked_groups.get(&key).copied().unwrap_or(0).strict_add_signed(by) {
+            0 => self.blocked_groups.remove(&key),
+            count => self.blocked_groups.insert(key, count),
+        };
     }
 
     fn count_retried_timer(&mut self, firing: &Firing, by: i32) {
@@ -376,12 +417,29 @@ impl DueIndex {
         self.leases.iter().copied()
     }
 
-    /// Returns the blocked firings of a concurrency group, in the order of their decision.
+    /// Returns the blocked firings of a concurrency group, line by line.
     pub fn blocked_in<'a>(&'a self, group: &'a ConcurrencyGroup) -> impl Iterator<Item = FiringId> + 'a {
-        self.blocked
-            .range((group.clone(), FIRST.scheduled_at, LogIndex(0), FIRST)..)
-            .take_while(move |(other, ..)| other == group)
-            .map(|(.., id)| *id)
+        let from_group = self.blocked.range((group.clone(), Line::Strict, FRONT)..);
+        from_group.take_while(move |(other, ..)| other == group).map(|(.., (.., id))| *id)
+    }
+
+    /// Returns the first firing of a line, or the next one `after` a position.
+    pub(crate) fn next_blocked(
+        &self,
+        group: &ConcurrencyGroup,
+        line: Line,
+        after: Option<Position>,
+    ) -> Option<Position> {
+        use std::ops::Bound::{Excluded, Unbounded};
+        let from = Excluded((group.clone(), line, after.unwrap_or(FRONT)));
+        let (next_group, next_line, position) = self.blocked.range((from, Unbounded)).next()?;
+        (next_group == group && *next_line == line).then_some(*position)
+    }
+
+    /// Returns the groups in which a schedule has blocked firings.
+    pub(crate) fn blocked_groups_of(&self, uid: ScheduleUid) -> impl Iterator<Item = &ConcurrencyGroup> {
+        let from_schedule = self.blocked_groups.range((uid, ConcurrencyGroup::Own(ScheduleUid(0)))..);
+        from_schedule.take_while(move |((other, _), _)| *other == uid).map(|((_, group), _)| group)
     }
 
     /// Returns the firings that a freeze with this end can hold.
@@ -401,13 +459,24 @@ impl DueIndex {
 
     /// Returns the unblocked firings of all schedules with this concurrency key.
     pub fn keyed<'a>(&'a self, key: &'a Arc<str>) -> impl Iterator<Item = FiringId> + 'a {
-        let from_key = self.keyed.range((key.clone(), false, FIRST)..);
+        let from_key = self.keyed.range((key.clone(), Standing::Running, FIRST)..);
         from_key.take_while(move |(other, ..)| other == key).map(|(.., id)| *id)
     }
 
-    /// Like [`DueIndex::keyed`], without the firings that have yielded the lock.
+    /// Returns the firings of a key that can block one with a claim: the running ones, and then those with a claim that are due.
+    pub(crate) fn contenders(&self, key: &Arc<str>, now: Timestamp) -> impl Iterator<Item = FiringId> {
+        self.keyed_before(key, Standing::Due(now.next_millis()))
+    }
+
+    /// Returns the firings that hold the lock of a key in format version 11.
     pub(crate) fn key_holders(&self, key: &Arc<str>) -> impl Iterator<Item = FiringId> {
-        self.keyed.range((key.clone(), false, FIRST)..(key.clone(), true, FIRST)).map(|(.., id)| *id)
+        self.keyed_before(key, Standing::Yielded)
+    }
+
+    fn keyed_before(&self, key: &Arc<str>, end: Standing) -> impl Iterator<Item = FiringId> {
+        self.keyed
+            .range((key.clone(), Standing::Running, FIRST)..(key.clone(), end, FIRST))
+            .map(|(.., id)| *id)
     }
 
     /// Returns when each backfill can create more firings, the earliest first.
@@ -474,12 +543,8 @@ const fn wait_of(firing: &Firing) -> Option<Timestamp> {
     }
 }
 
-fn keyed_entry(firing: &Firing) -> Option<(Arc<str>, bool, FiringId)> {
-    Some((firing.definition.concurrency_key.clone()?, !firing.holds_lock(), firing.id))
-}
-
-fn blocked_entry(firing: &Firing) -> (ConcurrencyGroup, Timestamp, LogIndex, FiringId) {
-    (firing.concurrency_group(), firing.queued_since(), firing.decided.index, firing.id)
+fn blocked_entry(firing: &Firing) -> (ConcurrencyGroup, Line, Position) {
+    (firing.concurrency_group(), firing.line(), firing.position())
 }
 
 fn earliest_start(firing: &Firing) -> Timestamp {
@@ -494,6 +559,7 @@ fn deadline_of(firing: &Firing) -> Option<Timestamp> {
     // `begin_by` is the limit for the start of the next attempt, and never later than the deadline of the whole firing.
     // A firing of a paused schedule (`is_on_hold`) is not allowed to start, so only the deadline applies to it.
     let at = if firing.is_on_hold.0 { firing.deadline() } else { firing.begin_by };
+    let at = at.min(firing.reserved_until().unwrap_or(Timestamp::NEVER));
     (firing.lease().is_none() && at != Timestamp::NEVER).then_some(at).or_else(|| firing.slow_at())
 }
 

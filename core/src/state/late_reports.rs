@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 
 use super::MachineState;
 use crate::collections::fair_share::Keyed;
-use crate::model::firing::{Firing, FiringId, FiringKind, FiringResult, MayHaveRun, RunsFor};
-use crate::primitives::format::{ReplayGate, Since};
+use crate::model::firing::{Firing, FiringId, FiringKind, FiringResult, MayHaveRun, RunsFor, Work};
+use crate::primitives::format::{FormatVersion, ReplayGate, Since};
 use crate::primitives::id::AttemptNumber;
 use crate::primitives::time::Timestamp;
 
@@ -32,10 +32,11 @@ impl Keyed for AttemptKey {
     }
 }
 
-/// A firing that failed because the worker of its last attempt did not report.
+/// A firing that failed, although the worker of one of its attempts has not reported.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LostFiring {
     pub(crate) id: FiringId,
+    /// Its last attempt.
     pub(crate) attempt: AttemptNumber,
     pub(crate) kind: FiringKind,
     pub(crate) state: FiringResult,
@@ -49,10 +50,13 @@ pub(crate) struct LostFiring {
     pub(crate) start_by: Since<10, Option<Timestamp>>,
     /// True if it was asked to stop. It is then cancelled if it turns out that it has never started.
     pub(crate) is_cancel_requested: Since<10, bool>,
+    pub(crate) work: Since<12, Work>,
+    /// True if the last attempt has reported, so that only the success of an earlier one can correct the result.
+    pub(crate) has_reported: Since<12, bool>,
 }
 
 impl LostFiring {
-    pub(crate) fn new(firing: &Firing, state: FiringResult, has_logical_time: bool) -> Self {
+    pub(crate) fn new(firing: &Firing, state: FiringResult, format: FormatVersion) -> Self {
         let runs_for = RunsFor { chain_at: firing.chain_at(), period: firing.period() };
         Self {
             id: firing.id,
@@ -61,11 +65,31 @@ impl LostFiring {
             state,
             worker: firing.worker.as_deref().cloned(),
             continues_until: firing.may_outlive_lease().then(|| firing.deadline()),
-            runs_for: Since(if has_logical_time { runs_for } else { RunsFor::default() }),
+            runs_for: Since(if format.has(ReplayGate::LogicalTimes) { runs_for } else { RunsFor::default() }),
             may_have_run: firing.may_have_run,
             start_by: Since(None),
             is_cancel_requested: Since(false),
+            work: firing.recorded_work(format),
+            has_reported: Since(false),
         }
+    }
+
+    /// Returns it as it is after the report of its last attempt.
+    pub(crate) fn reported(self, state: FiringResult) -> Self {
+        let (start_by, is_cancel_requested) = Default::default();
+        Self {
+            state,
+            continues_until: None,
+            start_by,
+            is_cancel_requested,
+            has_reported: Since(true),
+            ..self
+        }
+    }
+
+    /// Returns its work. For a timer that was lost before format version 12, only its id tells that.
+    pub(crate) const fn work(&self) -> Work {
+        if self.id.run.has_place() && self.kind.cause().is_none() { Work::Item } else { self.work.0 }
     }
 }
 
@@ -93,7 +117,7 @@ impl MachineState {
     /// Returns true if a worker can still report the result of this attempt, which ended without a report.
     pub fn awaits_report(&self, firing: FiringId, attempt: AttemptNumber) -> bool {
         self.is_unreported(firing, attempt)
-            || self.lost.get((firing, attempt)).is_some()
+            || self.lost.get((firing, attempt)).is_some_and(|lost| !lost.has_reported.0)
             || self.may_be_orphaned(firing, attempt)
     }
 
@@ -108,6 +132,16 @@ impl MachineState {
     /// Returns true if this attempt of a worker has ended without a report, and none has come since.
     pub fn is_unreported(&self, firing: FiringId, attempt: AttemptNumber) -> bool {
         self.unreported.get((firing, attempt)).is_some()
+    }
+
+    /// Returns true if any attempt of a firing is [unreported](MachineState::is_unreported).
+    pub(crate) fn has_unreported(&self, firing: FiringId) -> bool {
+        self.unreported.first_from((firing, AttemptNumber(0))).is_some_and(|(id, _)| *id == firing)
+    }
+
+    /// Returns a firing that a late success can still correct.
+    pub(crate) fn lost_firing(&self, firing: FiringId) -> Option<&LostFiring> {
+        self.lost.first_from((firing, AttemptNumber(0))).filter(|lost| lost.id == firing)
     }
 
     /// Returns true if a firing has failed only because the worker of this attempt was silent, and could still start at

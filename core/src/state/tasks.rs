@@ -10,7 +10,7 @@ use crate::model::firing::dead_letter::DeadLetterRecord;
 use crate::model::follow_up::{FollowUp, FollowUpAction};
 use crate::model::schedule::Schedule;
 use crate::model::task::{Settings, Work, with_handler};
-use crate::primitives::format::{Gate, ReplayGate};
+use crate::primitives::format::ReplayGate;
 use crate::primitives::id::ScheduleUid;
 
 impl MachineState {
@@ -20,7 +20,7 @@ impl MachineState {
         if self.timers.contains_key(&schedule.uid) {
             Some(Work::Timers)
         } else if !schedule.is_task() {
-            (self.has(Gate::PendingWorkKept) && has_fired_timer()).then_some(Work::Timers)
+            (self.has(ReplayGate::PendingWorkKept) && has_fired_timer()).then_some(Work::Timers)
         } else if schedule.unfinished + schedule.pending_follow_ups > 0 {
             Some(Work::Firings)
         } else {

@@ -9,7 +9,6 @@ use crate::model::firing::Firing;
 use crate::model::schedule::Schedule;
 use crate::model::timer::RETRIED_PER_UNFINISHED;
 use crate::model::timer::{TimerLimits, TimerSet};
-use crate::primitives::format::Gate;
 use crate::primitives::format::ReplayGate;
 use crate::primitives::id::ScheduleUid;
 use crate::primitives::mutant::{self, Mutant};
@@ -138,7 +137,7 @@ impl MachineState {
     pub(crate) fn room_for_timers(&self, schedule: &Schedule) -> u32 {
         let max = self.capacities.unfinished;
         let retried =
-            if self.has(Gate::RetriesLeaveRoom) { self.due.retried_timers(schedule.uid) } else { 0 };
+            if self.has(ReplayGate::RetriesLeaveRoom) { self.due.retried_timers(schedule.uid) } else { 0 };
         (max + retried.min(max * RETRIED_PER_UNFINISHED)).saturating_sub(schedule.unfinished)
     }
 

@@ -27,6 +27,8 @@ struct TrackedFiring {
     is_running: bool,
     /// True if the last attempt has ended without a report, which can still come.
     is_unreported: bool,
+    /// True if an earlier attempt has reported a success after its end.
+    has_late_success: bool,
     /// The earliest start of the next attempt.
     not_before: Timestamp,
     is_in_scope: bool,
@@ -55,6 +57,7 @@ impl AttemptTracker {
             attempt: AttemptNumber(0),
             is_running: false,
             is_unreported: false,
+            has_late_success: false,
             not_before: firing.scheduled_at,
             is_in_scope,
             is_unrecorded: false,
@@ -96,6 +99,7 @@ impl AttemptTracker {
             attempt: AttemptNumber(lease.attempt.0.saturating_sub(1)),
             is_running: false,
             is_unreported: false,
+            has_late_success: false,
             not_before: firing.scheduled_at,
             is_in_scope: unknown != UnknownFiring::OutOfScope,
             is_unrecorded: true,
@@ -148,6 +152,13 @@ impl AttemptTracker {
         violation
     }
 
+    /// Records that an attempt of an unfinished firing has reported a success after its end.
+    pub(super) fn succeeded_late(&mut self, firing: FiringId) {
+        if let Some(tracked) = self.firings.get_mut(&firing) {
+            tracked.has_late_success = true;
+        }
+    }
+
     /// Returns the number of unfinished firings in the scope.
     pub(super) fn undelivered(&self) -> u64 {
         self.firings.values().filter(|tracked| tracked.is_in_scope && !tracked.is_unrecorded).count() as u64
@@ -188,10 +199,13 @@ impl TrackedFiring {
         report: Option<&AttemptReport>,
         outcome: AfterAttempt,
     ) -> Option<PartialViolation> {
-        // Without a lease, a firing can only end by its deadline or because it was cancelled.
+        // Without a lease, a firing can only end by its deadline, by a late success, or because it was cancelled.
         let needs_lease = match outcome {
             AfterAttempt::Retry { .. } => true,
             AfterAttempt::End { state: FiringResult::Cancelled | FiringResult::TimedOut, .. } => {
+                report.is_some()
+            }
+            AfterAttempt::End { state: FiringResult::Succeeded, .. } if self.has_late_success => {
                 report.is_some()
             }
             AfterAttempt::End { .. } => true,

@@ -6,6 +6,7 @@ use super::on_demand::OnDemandFiring;
 use super::report::{RowPosition, ViolationKind};
 use super::schedule::{ScheduleTracker, TrackedState, Version};
 use super::{ScheduleRef, Verifier, schedule_violation};
+use crate::model::attempt::AttemptResult;
 use crate::model::event::{AfterAttempt, Event, EventRow};
 use crate::model::firing::{FiringId, FiringKind};
 use crate::primitives::id::{Revision, ScheduleUid};
@@ -61,6 +62,9 @@ impl Verifier {
                     unknown,
                 );
                 self.report(position, *firing, violation);
+            }
+            Event::ReportedLate { firing, report, .. } if report.result == AttemptResult::Succeeded => {
+                self.checker.attempts.succeeded_late(*firing);
             }
             Event::Defined { .. } | Event::ScheduleCheckpoint { .. } => self.defined(position, row),
             Event::Deleted { uid, .. } => self.deleted(position, row.at, *uid),

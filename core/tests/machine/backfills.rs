@@ -229,6 +229,7 @@ fn invalid_reruns_and_watermark_changes_change_nothing() {
     let stale_plan = Reply::Rejected(Rejection::StalePlan);
     let rerun = |firing, kind, refired| {
         Operation::Rerun(Rerun {
+            follows_item: Default::default(),
             runs_for: Default::default(),
             firing,
             kind,

@@ -19,6 +19,8 @@ use std::panic::{self, AssertUnwindSafe};
 use std::sync::Mutex;
 use std::thread;
 
+use campanile_core::primitives::time::Span;
+
 use crate::seed::scaled;
 use crate::transcripts::transcript::Runner;
 use crate::transcripts::transcript::audit::{Case, all_cases};
@@ -94,23 +96,30 @@ fn a_run_that_was_not_sent_still_counts_as_waiting() {
     (ALL_OPERATIONS.replay)(&script.split("; ").map(String::from).collect::<Vec<_>>());
 }
 
-/// A release without the grace merges runs at once.
+/// Runs a script on a machine that merges runs after a second, and checks it for a grace of ten.
+fn replay_with_short_grace(script: &str) {
+    let mut runner = silent_runner();
+    runner.audit.latest.promised_grace = Some(Span::from_secs(10));
+    runner.run("settings grace=1s");
+    script.split("; ").for_each(|line| drop(runner.run(line)));
+}
+
 #[test]
 #[should_panic = "a failover could have replaced"]
 fn a_merge_within_the_grace_is_found() {
-    let script = "start-at-version 7; settings grace=10s; clock 12:00:00; put a/y every=2s queue=q catch-up=latest in-queue; \
-        clock 12:00:02; tick; clock 12:00:04; tick";
-    (ALL_OPERATIONS.replay)(&script.split("; ").map(String::from).collect::<Vec<_>>());
+    replay_with_short_grace(
+        "clock 12:00:00; put a/y every=2s queue=q catch-up=latest in-queue; clock 12:00:02; tick; clock 12:00:04; tick",
+    );
 }
 
 /// The run of 12:00:02 is merged into that of 12:00:14. The one between them is never merged, and starts first.
-const MERGE_AROUND_A_RUN: &str = "settings grace=10s; clock 12:00:00; put a/y every=2s queue=q catch-up=latest in-queue; \
+const MERGE_AROUND_A_RUN: &str = "clock 12:00:00; put a/y every=2s queue=q catch-up=latest in-queue; \
     clock 12:00:02; tick; put a/y every=12s queue=q priority=1; clock 12:00:12; tick; \
     put a/y every=2s queue=q catch-up=latest in-queue; clock 12:00:14; tick; take q max=1";
 
 #[test]
 fn a_merged_run_waits_until_its_replacement_starts() {
-    let script = format!("{MERGE_AROUND_A_RUN}; clock 12:00:16; tick");
+    let script = format!("settings grace=10s; {MERGE_AROUND_A_RUN}; clock 12:00:16; tick");
     (ALL_OPERATIONS.replay)(&script.split("; ").map(String::from).collect::<Vec<_>>());
 }
 
@@ -118,10 +127,9 @@ fn a_merged_run_waits_until_its_replacement_starts() {
 #[test]
 #[should_panic = "a failover could have replaced 1@1767268816000ms"]
 fn a_merge_within_the_grace_is_found_after_the_replacement_has_started() {
-    let script = format!(
-        "start-at-version 7; {MERGE_AROUND_A_RUN}; take q max=1; clock 12:00:16; tick; clock 12:00:18; tick"
-    );
-    (ALL_OPERATIONS.replay)(&script.split("; ").map(String::from).collect::<Vec<_>>());
+    replay_with_short_grace(&format!(
+        "{MERGE_AROUND_A_RUN}; take q max=1; clock 12:00:16; tick; clock 12:00:18; tick"
+    ));
 }
 
 #[test]
@@ -182,6 +190,11 @@ fn random_sequences_find_the_known_bugs() {
         (Mutant::RetryIgnoresWorker, "a retry has gone to the same worker"),
         (Mutant::StallCancelsQueued, "while the leader was stalled"),
         (Mutant::PausedTimesUnrecorded, "an edit during its pause"),
+        (Mutant::TriggerRunsBeside, "has started beside"),
+        (Mutant::LongRunReleasesJob, "has started beside"),
+        (Mutant::WaitingRunHoldsJob, "could start, but waits"),
+        (Mutant::MergeBeforeAdmission, "was merged into no run"),
+        (Mutant::OvertakenSuccessDropped, "has not counted"),
     ];
     let mut missed = Vec::new();
     for (bug, expected) in bugs {

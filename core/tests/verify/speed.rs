@@ -48,6 +48,7 @@ fn verify_millis(seconds: u64) -> u128 {
         let scheduled_at = s(second);
         let id = |uid| FiringId { uid, scheduled_at, run: RerunNumber(0) };
         push(scheduled_at, &|uid, _, _| Event::Fired {
+            follows_item: Default::default(),
             payload: Since(None),
             firing: id(uid),
             revision: Revision(1),

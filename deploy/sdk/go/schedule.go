@@ -30,7 +30,7 @@ func NotEmpty(text string) string {
 type Overlap string
 
 const (
-	// Auto lets a scheduled run wait for the previous one. Timers and triggers start immediately. It is the default.
+	// Auto lets a run wait for the previous one. Timers, and triggers with a payload, start immediately. It is the default.
 	Auto Overlap = "auto"
 	// Allow runs both.
 	Allow Overlap = "allow"

@@ -24,7 +24,6 @@ use campanile_api::parse_definition;
 use campanile_api::payload::JsonBody;
 use campanile_client::draft::NewSchedule;
 use campanile_core::model::definition::{ScheduleName, check_payload};
-use campanile_core::primitives::format::FormatVersion;
 use campanile_core::primitives::text::NotText;
 use campanile_core::primitives::time::{Span, Timestamp};
 
@@ -202,9 +201,7 @@ impl Import {
 
 /// Checks a schedule as nodes do. Returns the first error and its hint.
 fn check(draft: &NewSchedule) -> Result<(), (String, String)> {
-    let Err(problem) =
-        parse_definition::read(&JsonBody::from_value(draft.to_json()), &draft.name, FormatVersion::NEWEST)
-    else {
+    let Err(problem) = parse_definition::read(&JsonBody::from_value(draft.to_json()), &draft.name) else {
         return Ok(());
     };
     Err(match problem.errors.into_iter().next() {

@@ -84,7 +84,7 @@ fn the_agenda_has_one_line_a_minute_in_local_time() {
 #[test]
 fn other_formats_of_the_agenda_have_each_run_in_utc() {
     let node = node();
-    let args = ["agenda", "--after", "tomorrow", "--for", "3h", "-o", "jsonl", "--endpoint", &node.url()];
+    let args = ["agenda", "--from", "tomorrow", "--for", "3h", "-o", "jsonl", "--endpoint", &node.url()];
     let ran = cli_in_zone(&args, "Europe/Berlin");
     let runs: Vec<Value> = ran.out.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     let text = "At 02:30 every day, Berlin time";
@@ -103,7 +103,7 @@ fn the_agenda_of_files_needs_no_cluster() {
     let files = "name: a\nlabels: {team: web}\nspecs: [{cron: 0 6 * * *}]\n---\n\
         name: b\nspecs: [{cron: 0 7 * * *}]\n---\n\
         name: c\nlabels: {team: web}\npaused: true\nspecs: [{every: 1h}]\n";
-    let args = ["agenda", "--for", "2d", "--after", "2026-12-24", "-l", "team=web", "--from", "-"];
+    let args = ["agenda", "--for", "2d", "--from", "2026-12-24", "-l", "team=web", "-f", "-"];
     assert_eq!(cli_reading(&args, files).exit, ExitStatus::Failed, "`schedule check` refuses them too");
     let files = &files.replace("specs:", "target: {command: {run: x}}\nspecs:");
     let ran = cli_reading(&args, files);
@@ -111,7 +111,7 @@ fn the_agenda_of_files_needs_no_cluster() {
     let times: Vec<Vec<&str>> = ran.out.lines().skip(1).map(|line| cells(line)[..2].to_vec()).collect();
     assert_eq!(times, [["2026-12-24 06:00", "default/a"], ["2026-12-25 06:00", "default/a"]]);
 
-    let wrong = cli_reading(&["agenda", "--from", "-"], &files.replace("0 6 *", "0 24 *"));
+    let wrong = cli_reading(&["agenda", "-f", "-"], &files.replace("0 6 *", "0 24 *"));
     assert_eq!((wrong.exit, wrong.out.as_str()), (ExitStatus::Failed, ""));
     assert!(
         wrong.err.starts_with("error: at standard input, schedule 1 (default/a) /specs/0/cron"),
@@ -138,18 +138,18 @@ fn times_are_read_and_printed_in_the_time_zone_of_the_terminal() {
         assert_eq!(ran.exit, ExitStatus::Done, "{}", ran.err);
         ran.out.lines().map(|line| cells(line)[0].to_owned()).collect::<Vec<_>>()
     };
-    let local = first_cells(&["--after", "08:07", "--before", "-1h"]);
+    let local = first_cells(&["--from", "08:07", "--before", "-1h"]);
     assert_eq!(local, ["SCHEDULED (Europe/Berlin)", "10 min ago", "2026-11-20 08:00"]);
-    let utc = first_cells(&["--after", "08:07", "--utc"]);
+    let utc = first_cells(&["--from", "08:07", "--utc"]);
     assert_eq!(utc, ["SCHEDULED (UTC)", "10 min ago", "2026-11-20 07:00"]);
     assert_eq!(
         node.lines(),
         [
-            "GET /v1/firings?after=2026-12-01T07%3A07%3A00Z&before=2026-12-01T07%3A00%3A00Z&limit=100",
-            "GET /v1/firings?after=2026-11-30T08%3A07%3A00Z&limit=100",
+            "GET /v1/firings?after=2026-12-01T07%3A06%3A59.999Z&before=2026-12-01T07%3A00%3A00Z&limit=100",
+            "GET /v1/firings?after=2026-11-30T08%3A06%3A59.999Z&limit=100",
         ]
     );
-    let wrong = cli(&["firing", "ls", "--after", "last week"]);
+    let wrong = cli(&["firing", "ls", "--from", "last week"]);
     assert_eq!(wrong.exit, ExitStatus::Usage);
     assert!(wrong.err.contains("08:07, -1h, +30m"), "{}", wrong.err);
 }

@@ -364,7 +364,7 @@ fn explain_needs_no_cluster_and_shows_the_position_of_an_error() {
         "Europe/Berlin",
         "-c",
         "2",
-        "--after",
+        "--from",
         "2026-03-28T00:00:00Z",
         "-o",
         "json",
@@ -403,7 +403,7 @@ fn explain_supports_recurrence_rules_and_exclusions() {
         "Europe/Berlin",
     ];
     let more = [
-        "--after",
+        "--from",
         "2026-02-01T00:00:00Z",
         "-c",
         "3",

@@ -8,6 +8,9 @@ use crate::cli_support::{
 use campanile_cli::ExitStatus;
 use serde_json::{Value, json};
 
+const FROM: &str = "2026-12-01T00:00:00Z";
+/// The exclusive start that the API gets for [`FROM`].
+const JUST_BEFORE: &str = "2026-11-30T23:59:59.999Z";
 const AFTER: &str = "2026-12-01T00:00:00Z";
 const UNTIL: &str = "2026-12-01T01:00:00Z";
 
@@ -35,7 +38,7 @@ fn node_with_backfill(state: &'static str, failed: u64) -> Node {
 }
 
 fn run_backfill(node: &Node, more: &[&str]) -> CommandOutput {
-    let args = ["schedule", "backfill", "shop/x", "--after", AFTER, "--endpoint"];
+    let args = ["schedule", "backfill", "shop/x", "--from", FROM, "--endpoint"];
     cli(&[args.as_slice(), &[&node.url()], more].concat())
 }
 
@@ -58,7 +61,7 @@ fn a_backfill_is_counted_before_it_is_created() {
     );
     assert_eq!(node.lines(), ["POST /v1/backfills", "POST /v1/backfills"]);
     let mut expected = json!({
-        "schedule": "shop/x", "after": AFTER, "until": UNTIL, "refire": true, "overlap": "queue_all", "pace": "2s",
+        "schedule": "shop/x", "after": JUST_BEFORE, "until": UNTIL, "refire": true, "overlap": "queue_all", "pace": "2s",
         "max_in_flight": 3, "dry_run": true,
     });
     assert_eq!(node.requests()[0].body, expected);
@@ -101,7 +104,7 @@ fn waiting_for_a_backfill_exits_with_its_result() {
 #[test]
 fn a_terminal_shows_a_progress_bar_and_clears_it_at_the_end() {
     let node = node_with_backfill("completed", 0);
-    let args = ["schedule", "backfill", "shop/x", "--after", AFTER, "--wait", "--endpoint", &node.url()];
+    let args = ["schedule", "backfill", "shop/x", "--from", FROM, "--wait", "--endpoint", &node.url()];
     let ran = at_a_terminal(&args, "");
     assert_eq!(ran.exit, ExitStatus::Done, "{}", ran.err);
     assert!(

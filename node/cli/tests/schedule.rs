@@ -296,8 +296,8 @@ fn pause_resume_rm_and_next_send_the_documented_requests() {
         ("deleted default/x\n", "DELETE /v1/schedules/default/x")
     );
     let earlier = node.lines().len();
-    let (out, _) = run(&["schedule", "next", "x", "-c", "1", "--after", "2026-03-28T00:00:00Z"]);
-    let next = "GET /v1/schedules/default/x/next?count=1&after=2026-03-28T00%3A00%3A00Z";
+    let (out, _) = run(&["schedule", "next", "x", "-c", "1", "--from", "2026-03-28T00:00:00Z"]);
+    let next = "GET /v1/schedules/default/x/next?count=1&after=2026-03-27T23%3A59%3A59.999Z";
     assert_eq!(node.lines()[earlier..], [next, "GET /v1/schedules/default/x"]);
     assert!(out.contains("2026-03-29 01:00") && out.contains("2026-03-29T03:00:00+02:00"), "{out}");
     assert!(out.contains("does not exist"), "{out}");

@@ -1,4 +1,4 @@
-//! Tests `--from` and `--until`, and the older spellings that they replace.
+//! Tests `--from` and `--until`.
 
 use campanile_cli::ExitStatus;
 use serde_json::json;
@@ -23,8 +23,8 @@ fn sent(line: &str) -> String {
 }
 
 #[test]
-fn from_includes_its_time_and_the_older_flags_keep_their_meaning() {
-    for (command, old_end) in [
+fn from_includes_its_time_and_before_is_an_alias_of_until() {
+    for (command, end_flag) in [
         ("firing ls", "--before"),
         ("dead-letter ls", "--before"),
         ("dead-letter discard", "--before"),
@@ -35,10 +35,9 @@ fn from_includes_its_time_and_the_older_flags_keep_their_meaning() {
     ] {
         let new = sent(&format!("{command} --from {START} --until {END}"));
         assert!(new.contains(JUST_BEFORE) && new.contains(END), "{command}: {new}");
-        assert_eq!(new, sent(&format!("{command} --after {JUST_BEFORE} {old_end} {END}")));
-        assert_eq!(run(&format!("{command} --from {START} --after {START}")).exit, ExitStatus::Usage);
+        assert_eq!(new, sent(&format!("{command} --from {START} {end_flag} {END}")));
         let help = run(&format!("{command} --help")).out;
-        assert!(help.contains("--from") && !help.contains("--after") && !help.contains("--before"), "{help}");
+        assert!(help.contains("--from") && !help.contains("--before"), "{help}");
     }
     assert!(sent(&format!("schedule next a --from {START}")).contains(&format!("after={JUST_BEFORE}")));
     assert_eq!(run(&format!("explain @daily -c 1 -o name --from {START}")).out, format!("{START}\n"));
@@ -49,7 +48,7 @@ fn from_includes_its_time_and_the_older_flags_keep_their_meaning() {
 }
 
 #[test]
-fn the_agenda_reads_from_as_a_time_or_as_the_files_of_older_releases() {
+fn the_agenda_takes_a_start_with_an_end_or_a_length() {
     let folder = tempfile::tempdir().unwrap();
     let [a, b] = ["a", "b"].map(|name| {
         let path = folder.path().join(name);
@@ -63,8 +62,8 @@ fn the_agenda_reads_from_as_a_time_or_as_the_files_of_older_releases() {
     });
     for flags in [
         format!("-f {a} {b} --from {START} --until {END}"),
-        format!("--from {a} {b} --after {START} --for 1d"),
-        format!("--from {a} --from {b} --from {START}"),
+        format!("-f {a} {b} --from {START} --for 1d"),
+        format!("-f {a} -f {b} --from {START}"),
         format!("--from -30d8h --until 00:00 --file {a} --file {b}"),
     ] {
         let ran = run(&format!("agenda {flags}"));
@@ -72,8 +71,7 @@ fn the_agenda_reads_from_as_a_time_or_as_the_files_of_older_releases() {
         assert_eq!(ran.err, format!("2 runs of 2 schedules until {END}\n"));
     }
     for (flags, expected) in [
-        ("--from tomorow".to_owned(), "neither a time nor an existing file"),
-        ("--from now --after now".to_owned(), "two starts"),
+        ("--from tomorow".to_owned(), "use a time such as"),
         (format!("-f {a} --from {END} --until {START}"), "out of range"),
         (format!("-f {a} --until +367d"), "out of range"),
         ("--until +1h --for 1h".to_owned(), "cannot be used with"),

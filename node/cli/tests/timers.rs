@@ -19,7 +19,7 @@ fn invalid_arguments_send_no_request() {
         (&["timer", "get", "a", "."], "a URL cannot contain"),
         (&["timer", "cancel", "a"], "required arguments"),
         (&["timer", "cancel", "a", "k", &long], "this one has 258"),
-        (&["timer", "ls", "a", "--prefix", "k", "--after", "now"], "cannot be used with"),
+        (&["timer", "ls", "a", "--prefix", "k", "--from", "now"], "cannot be used with"),
         (&["explain", "0 3 * * *", "--timer", "k"], "--timer needs a schedule"),
         (&["explain", "a", "--timer", "k", "--at", "now"], "cannot be used with"),
     ] {

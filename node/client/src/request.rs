@@ -1,11 +1,9 @@
 //! Requests to the API. A request is a value, so that it can be sent more than once.
 
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
 use reqwest::Method;
-use reqwest::header::HeaderMap;
 use serde_json::Value;
 
 /// A request to the API.
@@ -27,8 +25,6 @@ pub struct ApiRequest {
     pub(super) session: Option<String>,
     /// Replaces the `User-Agent` of the client.
     pub(super) user_agent: Option<&'static str>,
-    /// Receives the headers of the successful response. The released `ApiResponse` cannot get a field for them.
-    pub(super) response_headers: Option<Arc<OnceLock<HeaderMap>>>,
 }
 
 #[derive(Debug, Clone)]
@@ -114,7 +110,6 @@ impl ApiRequest {
             prefer: None,
             session: None,
             user_agent: None,
-            response_headers: None,
         }
     }
 

@@ -33,6 +33,14 @@ pub struct ApiResponse {
     pub etag: Option<String>,
     /// Log index that the responding node had applied.
     pub applied_index: Option<u64>,
+    headers: HeaderMap,
+}
+
+impl ApiResponse {
+    /// Returns the value of a header, unless it is missing or is not text.
+    pub(crate) fn header(&self, name: &str) -> Option<&str> {
+        self.headers.get(name)?.to_str().ok()
+    }
 }
 
 /// Failures of one try.
@@ -74,11 +82,8 @@ impl Client {
         if is_text && !headers.contains_key(APPLIED_INDEX) && json(&bytes).is_string() {
             return Err(TryError::Foreign(status.as_u16()));
         }
-        let response = api_response(status, &headers, if is_text { text(&bytes) } else { json(&bytes) });
-        if let Some(receiver) = &call.response_headers {
-            let _ = receiver.set(headers);
-        }
-        Ok(response)
+        let body = if is_text { text(&bytes) } else { json(&bytes) };
+        Ok(api_response(status, headers, body))
     }
 
     /// Sends a request whose response is read as a stream. The response must start within `limit`, but can take
@@ -282,13 +287,14 @@ fn text(bytes: &[u8]) -> Value {
     Value::String(String::from_utf8_lossy(bytes).into_owned())
 }
 
-fn api_response(status: StatusCode, headers: &HeaderMap, body: Value) -> ApiResponse {
+fn api_response(status: StatusCode, headers: HeaderMap, body: Value) -> ApiResponse {
     let text = |name: &str| headers.get(name).and_then(|value| value.to_str().ok()).map(str::to_owned);
     ApiResponse {
         status: status.as_u16(),
         body,
         etag: text(ETAG.as_str()),
         applied_index: text(APPLIED_INDEX).and_then(|index| index.parse().ok()),
+        headers,
     }
 }
 

@@ -17,7 +17,8 @@
 //! Outcomes that are ready together are reported in one request, which also leases firings for their slots.
 //!
 //! Jobs run at least once. The same firing can come again as another attempt, with a greater fencing token. A worker
-//! does not run it beside its own earlier attempt, nor after its own success.
+//! does not run it beside its own earlier attempt, nor after its own success. Nor does it start an exclusive lease while it
+//! is still running another one of that schedule.
 //!
 //! [`LeasedFiring::may_outlive_lease`]: campanile_api::lease::LeasedFiring::may_outlive_lease
 //! [`LeasedFiring::fencing_token`]: campanile_api::lease::LeasedFiring::fencing_token
@@ -370,7 +371,7 @@ where
                     None
                 });
                 for grant in grants.into_iter().flatten() {
-                    let entry = poller.attempts.enter(&grant.leased.firing, grant.leased.attempt, true);
+                    let entry = poller.attempts.enter(&(&*grant.leased).into(), true);
                     jobs.spawn(start(grant, entry));
                 }
                 reserved -= slots;

@@ -1,6 +1,5 @@
 //! The rest of the cluster as a node sees it: the replicated state, the other nodes and the workers.
 
-pub mod contact;
 pub mod handle;
 pub mod leadership;
 pub mod peer;

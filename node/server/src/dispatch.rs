@@ -27,6 +27,7 @@ pub mod hosts;
 mod lease_recovery;
 mod limiter;
 mod orphans;
+mod permits;
 mod renewal;
 pub mod response_verdict;
 pub mod transport;
@@ -54,7 +55,6 @@ use tokio_util::task::TaskTracker;
 pub use limiter::{DispatchLimiter, DispatchLimits};
 
 use crate::clock::Clock;
-use crate::cluster::contact::ContactLog;
 use crate::cluster::handle::{ClusterHandle, NotCommitted};
 use crate::disk::backup::BackupService;
 use crate::lease_commands::LeaseCommands;
@@ -62,13 +62,13 @@ use crate::metrics::Metrics;
 use crate::progress::rounded;
 use affinity::ScheduleAffinity;
 use attempt::Attempt;
-use campanile_core::model::attempt::UNRENEWED_TIMEOUT;
+use campanile_core::model::attempt::{NODE_LEASE, UNRENEWED_TIMEOUT};
 use cancellation::CancellationWatcher;
 use limiter::{ReadyFiring, Selection};
 
 /// Time between the end of a request and the end of its lease. The result must be committed in it, even with a
 /// failover.
-const REPORT_MARGIN: Span = Span::from_secs(10);
+const REPORT_MARGIN: Span = Span::from_millis(NODE_LEASE.as_millis() - UNRENEWED_TIMEOUT.as_millis());
 /// Time of the lease that is reserved for the report after the request. At most a quarter of the lease.
 const REPORT_RESERVE: Duration = Duration::from_secs(2);
 /// Maximum number of leases in one command. Each takes 32 bytes, so the entry fits into one or two network packets.
@@ -104,8 +104,6 @@ pub struct DispatchContext {
     pub cluster: Arc<dyn ClusterHandle>,
     /// Sends lease commands to the leader.
     pub lease_commands: LeaseCommands,
-    /// Tells the leader which requests this node is still sending.
-    pub contacts: Arc<ContactLog>,
 }
 
 /// Runs the dispatcher until `stop`. After `drain` no new attempts start, but running ones continue.

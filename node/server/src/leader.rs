@@ -10,7 +10,6 @@
 
 mod backfills;
 mod callers;
-mod contact;
 mod format_upgrade;
 mod ledger_maintenance;
 pub(crate) mod outliers;
@@ -72,7 +71,7 @@ pub struct LeaderContext {
     /// Finds the workers. With `None`, no absence is noticed, and schedules with `deliver: every_worker` stay
     /// undecided.
     pub workers: Option<WorkerFinder>,
-    /// Finds other workers for the firings whose lease expires, and the attempts that are out of contact. With `None`,
+    /// Finds other workers for the firings whose lease expires. With `None`,
     /// any worker can take the next attempt, and each attempt holds up others until its lease ends.
     pub directory: Option<Arc<WorkerDirectory>>,
     /// Finds the problems of the cluster itself. With `None`, none is reported.
@@ -184,10 +183,6 @@ impl LeaderTasks {
             let task =
                 outliers::OutlierTask::new(leader_handle.clone(), context.clock, context.records.clone());
             runtime::spawn_on(&tasks, guarded("the detection of outliers", task.run(end.clone())));
-        }
-        if let Some(directory) = &context.directory {
-            let task = contact::ContactTask::new(leader_handle.clone(), context.clock, Arc::clone(directory));
-            runtime::spawn_on(&tasks, guarded("the watch of running attempts", task.run(end.clone())));
         }
         let ticker = NeedsDiskSpace { task: ticker, disk: context.disk.clone() };
         let backfills = NeedsDiskSpace { task: backfills, disk: context.disk.clone() };

@@ -19,7 +19,6 @@ use campanile_api::payload::JsonBody;
 use campanile_api::time::DurationText;
 use campanile_cli::importers::{CommandTarget, Import, crontab};
 use campanile_client::draft::NewSchedule;
-use campanile_core::primitives::format::FormatVersion;
 use campanile_server::config::{create_key, create_token};
 use campanile_server::local_user;
 
@@ -136,11 +135,7 @@ pub(super) fn import(file: Option<&Path>, url: &str, now: Timestamp) -> Result<I
 /// Returns the scheduled times of a schedule, for the scoreboard.
 pub(super) fn series(schedule: &NewSchedule) -> Result<Occurrences> {
     let name = &schedule.name;
-    let definition = match parse_definition::read(
-        &JsonBody::from_value(schedule.to_json()),
-        name,
-        FormatVersion::NEWEST,
-    ) {
+    let definition = match parse_definition::read(&JsonBody::from_value(schedule.to_json()), name) {
         Ok(definition) => definition,
         Err(problem) => bail!("{name}: {}", problem.detail),
     };

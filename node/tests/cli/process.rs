@@ -5,7 +5,7 @@ use std::process::{Command, Output, Stdio};
 
 use campanile_testkit::ports::free_address;
 
-use crate::cli_support::{dead_url, shell_words};
+use crate::cli_support::shell_words;
 
 fn campanile(args: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_campanile"));
@@ -87,19 +87,4 @@ fn a_test_node_names_its_dashboard_and_the_next_command() {
     assert_eq!(*greeting[1], format!("Process id: {}", node.id()));
     assert_eq!(*greeting[3], format!("  export CAMPANILE_ENDPOINT=http://{address}"));
     assert!(campanile_cli::command().try_get_matches_from(shell_words(greeting[4])).is_ok(), "{greeting:?}");
-}
-
-#[test]
-fn a_directory_whose_name_is_a_time_stays_a_directory_for_the_agenda() {
-    let folder = tempfile::tempdir().unwrap();
-    std::fs::create_dir(folder.path().join("2026-12-24")).unwrap();
-    std::fs::write(
-        folder.path().join("2026-12-24/a.yaml"),
-        "{name: a, specs: [{every: 24h}], target: {command: {run: x}}}",
-    )
-    .unwrap();
-    let mut agenda = Command::new(env!("CARGO_BIN_EXE_campanile"));
-    agenda.env_clear().current_dir(folder.path()).args(["agenda", "--from", "2026-12-24", "-o", "name"]);
-    let ran = agenda.args(["--endpoint", &dead_url()]).output().unwrap();
-    assert_eq!(String::from_utf8_lossy(&ran.stdout), "default/a\n", "{ran:?}");
 }

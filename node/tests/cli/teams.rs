@@ -147,7 +147,7 @@ fn the_next_times_and_the_agenda_name_a_planned_freeze() {
     shown("schedule create shop/a --every 1d --start-at 2099-01-01T00:00:00Z --command true");
     for (times, effect) in [("skip", "skipped by the freeze up"), ("once", "held by the freeze up")] {
         shown(&format!("freeze put up -n shop --from 2099-01-01T12:00:00Z --for 1d --times {times}"));
-        for line in ["schedule next shop/a", "schedule get shop/a", "agenda --after 2099-01-01T12:00:00Z"] {
+        for line in ["schedule next shop/a", "schedule get shop/a", "agenda --from 2099-01-01T12:00:00Z"] {
             assert!(shown(line).contains(effect), "{line}: {}", shown(line));
         }
     }

@@ -35,7 +35,7 @@ fn with_nightly_jobs() -> RealNode {
 fn lists_fit_80_columns_with_whole_names() {
     let node = with_nightly_jobs();
     NIGHTLY.iter().for_each(|name| drop(node.run(&["schedule", "trigger", name])));
-    for line in ["schedule ls", "firing ls", "agenda --after +1000d"] {
+    for line in ["schedule ls", "firing ls", "agenda --from +1000d"] {
         let shown = run_within_columns(line, &node.url, 80).out;
         assert!(NIGHTLY.iter().all(|name| shown.contains(name)), "{shown}");
     }
@@ -85,9 +85,9 @@ fn the_agenda_names_or_counts_each_job_of_a_minute() {
             )
         })
         .collect();
-    let shown = cli_at_terminal(&words("agenda --from -", &url), 80, &files).out;
+    let shown = cli_at_terminal(&words("agenda -f -", &url), 80, &files).out;
     assert!(shown.contains("job-5") && shown.contains("and 2 more") && shown.lines().count() == 7, "{shown}");
-    assert!(cli_at_terminal(&words("agenda --from - -o wide", &url), 80, &files).out.contains("job-7"));
+    assert!(cli_at_terminal(&words("agenda -f - -o wide", &url), 80, &files).out.contains("job-7"));
 }
 
 #[test]

@@ -76,7 +76,7 @@ async fn firings_dead_letters_and_the_verification_show_timers() {
     assert_has(&output(&node, "firing ls", &[]).await, &["timer order-42"]);
     assert_has(&output(&node, "dead-letter ls", &[]).await, &["TIMER PAYLOAD", "order-42", EXACT]);
     assert_has(&output(&node, "explain a/b --timer order-42", &[]).await, &["is failed", "FIRING", id]);
-    let verified = output(&node, "verify -o wide --server", &[&node.url]).await;
+    let verified = output(&node, "verify -o wide --only", &[]).await;
     assert_has(&verified, &["manual runs: 0", "timers: 1 fired, 1 waiting"]);
 }
 

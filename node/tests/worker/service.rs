@@ -11,7 +11,17 @@ use super::process::{Held, Process, is_root, is_running, run_one, worker};
 
 /// Returns the fields of the lease that a node gives for a command.
 pub(super) fn leased(command: &Value) -> Value {
-    json!({"command": serde_json::from_value::<ScheduledCommand>(command.clone()).unwrap().into_leased()})
+    json!({"command": serde_json::from_value::<ScheduledCommand>(command.clone()).unwrap()})
+}
+
+/// Returns the fields of the lease that a node of 0.5.0 gives for a command with `env_file` or `systemd`.
+fn disguised(command: &Value) -> Value {
+    const REFUSAL: &str =
+        "/bin/sh -c 'echo \"this worker is too old for env_file and systemd: upgrade it\" >&2; exit 127'";
+    let command: ScheduledCommand = serde_json::from_value(command.clone()).unwrap();
+    let run = format!("{REFUSAL} {} '{}'", command.shell, command.run.replace('\'', r"'\''"));
+    let command = ScheduledCommand { run, shell: false, ..command };
+    json!({"command": command})
 }
 
 /// Runs commands on one worker, and returns their leases.
@@ -198,7 +208,7 @@ fn a_line_has_no_rights_that_the_worker_would_refuse_to_a_command() {
 fn a_worker_accepts_both_forms_of_a_leased_command() {
     let with_file = json!({"run": "echo 'ran' #", "env_file": ["-/missing"]});
     for command in [oneshot("ExecStart=echo ran"), with_file] {
-        for fields in [leased(&command), json!({"command": command})] {
+        for fields in [leased(&command), disguised(&command)] {
             let (queue, _node, _process) = run_one(&[], fields);
             assert_eq!(own_output(&queue.settled(1)[0]), "ran\n");
         }

@@ -456,7 +456,7 @@ test(
         ],
         [
           { ...COMMAND, overlap: "skip" },
-          [choose(OVERLAP, "Scheduled runs wait, others start")],
+          [choose(OVERLAP, "Runs wait, timers start")],
           { ...COMMAND, overlap: "auto" },
         ],
         [{ ...COMMAND, ...OLD_POLICIES }, reset, COMMAND],

@@ -9,6 +9,7 @@ mod teams;
 mod values;
 mod version_10;
 mod version_11;
+mod version_12;
 mod version_5;
 mod version_6;
 mod version_7;
@@ -46,6 +47,7 @@ impl Samples {
             9 => (version_9::commands(), version_9::rows()),
             10 => (version_10::commands(), Vec::new()),
             11 => (version_11::commands(), Vec::new()),
+            12 => (version_12::commands(), version_12::rows()),
             _ => panic!("version {version} has no samples: add a module for them"),
         };
         Self { commands, rows, machine: None }

@@ -41,6 +41,7 @@ fn events(nth: u64) -> [Vec<u8>; 3] {
     };
     let outcome = AfterAttempt::End { state: FiringResult::Succeeded, lateness: Span::from_millis(5) };
     let fired = Event::Fired {
+        follows_item: Default::default(),
         firing,
         revision: Revision(3),
         kind: FiringKind::Scheduled,

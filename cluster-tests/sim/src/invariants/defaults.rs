@@ -5,9 +5,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use campanile_core::machine::Machine;
-use campanile_core::model::attempt::Holder;
+use campanile_core::model::attempt::{Holder, Lease};
 use campanile_core::model::event::{BY_CATCH_UP, Event, SkipReason};
-use campanile_core::model::firing::FiringId;
 use campanile_core::model::firing::Phase;
 use campanile_core::model::maintenance::MaintenanceKind;
 use campanile_core::model::schedule::Schedule;
@@ -22,11 +21,11 @@ use crate::workload::plain;
 /// How far back a fault can explain an effect: the failover grace, and the time to notice the fault.
 const AFTERMATH: SimMillis = 35_000;
 
-fn plain_job(machine: &Machine, uid: ScheduleUid) -> Option<&Schedule> {
+pub(super) fn plain_job(machine: &Machine, uid: ScheduleUid) -> Option<&Schedule> {
     machine.schedule(uid).filter(|schedule| schedule.name.namespace() == plain::NAMESPACE).map(|it| &**it)
 }
 
-fn plain_runs<'a>(end: &'a FinalState<'_>) -> impl Iterator<Item = (&'a Schedule, &'a JobRun)> {
+pub(super) fn plain_runs<'a>(end: &'a FinalState<'_>) -> impl Iterator<Item = (&'a Schedule, &'a JobRun)> {
     end.history.job_runs.iter().filter_map(|run| Some((plain_job(end.machine, run.firing.uid)?, run)))
 }
 
@@ -63,80 +62,6 @@ impl Invariant for CommandsStartOnce {
                 });
             }
         }
-    }
-}
-
-/// No two scheduled runs of a job overlap while their machines are in contact.
-#[derive(Debug)]
-pub(super) struct NoRunBesideItself;
-
-impl Invariant for NoRunBesideItself {
-    fn name(&self) -> &'static str {
-        "a job does not run beside itself"
-    }
-
-    fn end(&mut self, end: &FinalState<'_>, found: &mut Findings) {
-        let history = end.history;
-        let mut holders = BTreeMap::new();
-        for (_, row) in end.rows {
-            if let Event::AttemptStarted { firing, lease } = &row.event {
-                holders.insert((*firing, lease.attempt.0), &lease.holder);
-            }
-        }
-        let was_in_contact = |work: &Work, moment: SimMillis| match holders.get(&(work.firing, work.attempt))
-        {
-            Some(Holder::Worker(name)) => {
-                let was_cut_off = |(other, from, to): &(&str, SimMillis, SimMillis)| {
-                    *other == &**name && *from <= moment && moment <= to + AFTERMATH
-                };
-                is_single_failure(history, moment, AFTERMATH) && !history.partitions.iter().any(was_cut_off)
-            }
-            // The one failure may be that of its node.
-            Some(Holder::Node(_)) | None => faults_before(history, moment, AFTERMATH).next().is_none(),
-        };
-        let mut running: BTreeMap<ScheduleUid, Vec<Work>> = BTreeMap::new();
-        // Clients re-run firings that they have seen, and those are not scheduled runs.
-        for work in Work::all(end).filter(|work| work.firing.run.0 == 0) {
-            let others = running.entry(work.firing.uid).or_default();
-            others.retain(|other| other.until > work.from);
-            if let Some(other) =
-                others.iter().find(|it| was_in_contact(it, work.from) && was_in_contact(&work, work.from))
-            {
-                found.add(self.name(), || format!("{work:?} has started beside {other:?}"));
-            }
-            others.push(work);
-        }
-    }
-}
-
-/// What a worker or a receiver has done for an attempt.
-#[derive(Debug)]
-struct Work {
-    firing: FiringId,
-    attempt: u32,
-    from: SimMillis,
-    until: SimMillis,
-}
-
-impl Work {
-    /// Returns the work of the jobs without policies. That of each job is in the order of its start.
-    fn all<'a>(end: &'a FinalState<'_>) -> impl Iterator<Item = Self> + 'a {
-        let of_workers = plain_runs(end).map(|(_, run)| Self {
-            firing: run.firing,
-            attempt: run.attempt,
-            from: run.started,
-            until: run.ended.map_or(end.moment, |(until, _)| until),
-        });
-        let sends = end.history.sends.iter().filter(|send| plain_job(end.machine, send.firing.uid).is_some());
-        let of_receivers = sends.filter_map(|send| {
-            Some(Self {
-                firing: send.firing,
-                attempt: send.attempt,
-                from: send.arrived?,
-                until: send.answered_at?,
-            })
-        });
-        of_workers.chain(of_receivers)
     }
 }
 
@@ -185,7 +110,7 @@ impl Invariant for LastTimeRuns {
     }
 }
 
-/// The kill or the suspension of a node, and of a worker, costs no run of a job that has another worker.
+/// The kill or the suspension of a node costs no run. A worker that is lost during a run is an outage of that job.
 #[derive(Debug, Default)]
 pub(super) struct FailuresSkipNothing {
     /// When a run was dropped, how long it had waited, and which it was.
@@ -194,6 +119,8 @@ pub(super) struct FailuresSkipNothing {
     frozen_at: Option<SimMillis>,
     /// When the table of idempotency keys was last full, so that the cluster refused every request for a lease.
     full_at: Option<SimMillis>,
+    /// When the worker that is killed and cut off has last held each job for longer than any work takes.
+    abandoned_at: BTreeMap<ScheduleUid, SimMillis>,
 }
 
 impl FailuresSkipNothing {
@@ -219,6 +146,16 @@ impl Invariant for FailuresSkipNothing {
         if machine.requests().short_len() >= machine.capacities().short_replies {
             self.full_at = Some(step.seen);
         }
+        for job in step.before.schedules_in(plain::QUEUE) {
+            let mut leases = step.before.live_firings_of(job.uid).filter_map(|firing| firing.lease());
+            let is_abandoned = |lease: &Lease| {
+                matches!(&lease.holder, Holder::Worker(name) if &**name == plain::FAILING_WORKER)
+                    && machine.clock().since(lease.started_at).as_millis() > plain::LONGEST_JOB
+            };
+            if leases.any(is_abandoned) {
+                self.abandoned_at.insert(job.uid, step.seen);
+            }
+        }
         if self.frozen_at.is_some_and(|at| step.seen <= at + AFTERMATH) {
             return;
         }
@@ -233,7 +170,10 @@ impl Invariant for FailuresSkipNothing {
             };
             let has_worker =
                 |job: &&Schedule| job.definition.target.queue().is_none_or(|it| &**it == plain::QUEUE);
-            if let Some(job) = plain_job(step.after, uid).filter(has_worker) {
+            let had_outage = self.abandoned_at.get(&uid).is_some_and(|at| step.seen <= at + AFTERMATH);
+            // Users ask for more runs of the busy job than it has time for.
+            let can_keep_up = |job: &&Schedule| job.name.name() != plain::BUSY && !had_outage;
+            if let Some(job) = plain_job(step.after, uid).filter(has_worker).filter(can_keep_up) {
                 let what = format!("entry {} has dropped {at:?} of {}", step.index, job.name);
                 self.record_drop(step.seen, row.at.since(at).as_millis(), what);
             }

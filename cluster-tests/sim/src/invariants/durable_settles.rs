@@ -10,6 +10,7 @@ use campanile_core::model::event::Event;
 use campanile_core::model::firing::FiringId;
 use campanile_core::primitives::format::Since;
 
+use super::settle_fencing::overtaken_successes;
 use super::{Bounds, Findings, Invariant};
 use crate::history::{CallResult, CommittedEntry, FinalState, SimMillis};
 
@@ -32,6 +33,9 @@ impl Invariant for DurableSettles {
     }
 
     fn step(&mut self, step: &CommittedEntry<'_>, _: &mut Findings) {
+        for (firing, attempt) in overtaken_successes(step) {
+            self.observed.insert((firing, attempt.0), (step.seen, word(AttemptResult::Succeeded)));
+        }
         for row in step.rows {
             if let Event::AttemptEnded { firing, attempt, report: Some(report), .. }
             | Event::ReportedLate { firing, attempt, report, correction: Since(Some(_)) } = &row.event

@@ -3,11 +3,11 @@
 //!
 //! Limits and usage are counted from the rows. The limit on firings does not apply to backfills, timers that are
 //! already set, notifications and reports of a missing upstream. A scheduled time that is admitted fires for all its
-//! workers.
+//! workers, and a firing that replaces another needs no quota.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use campanile_core::model::event::{AfterAttempt, DropReason, Event, SkipReason};
+use campanile_core::model::event::{AfterAttempt, BY_CATCH_UP, DropReason, Event, SkipReason};
 use campanile_core::model::firing::{FiringId, FiringKind};
 use campanile_core::model::namespace::Limits;
 use campanile_core::primitives::id::ScheduleUid;
@@ -21,6 +21,8 @@ use crate::history::CommittedEntry;
 pub(super) struct NamespaceLimits {
     namespaces: BTreeMap<String, Namespace>,
     names: BTreeMap<ScheduleUid, String>,
+    /// Whether the cluster has cancelled a firing in this entry, and has created none since.
+    is_replacing: bool,
 }
 
 #[derive(Debug, Default)]
@@ -43,6 +45,7 @@ impl Invariant for NamespaceLimits {
     }
 
     fn step(&mut self, step: &CommittedEntry<'_>, found: &mut Findings) {
+        self.is_replacing = false;
         for row in step.rows {
             if let Some(violation) = self.observe(step, &row.event) {
                 found.add(self.name(), || format!("entry {}: {:?} {violation}", step.index, row.event));
@@ -86,7 +89,12 @@ impl NamespaceLimits {
                 (timers.len() > before && exceeds(timers.len(), limits.timers))
                     .then_some("exceeds the timers")
             }
+            Event::Cancelled { by, .. } => {
+                self.is_replacing = [BY_CATCH_UP, "campanile"].contains(&&**by);
+                None
+            }
             Event::Fired { firing, kind, timer, .. } => {
+                let replaces = std::mem::take(&mut self.is_replacing);
                 let namespace = self.namespace_mut(firing.uid)?;
                 let was_full = namespace.has_all_firings();
                 namespace.firings.insert(*firing);
@@ -99,6 +107,7 @@ impl NamespaceLimits {
                 );
                 (was_full
                     && !is_free
+                    && !replaces
                     && !is_for_further_worker(step, *firing)
                     && !reports_missing_upstream(step, *firing))
                 .then_some("exceeds the firings")

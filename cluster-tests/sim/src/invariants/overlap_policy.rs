@@ -53,7 +53,7 @@ fn firing_violation(step: &CommittedEntry<'_>, id: FiringId) -> Option<String> {
     if firing.phase == Phase::Blocked {
         return too_many_wait(step, firing);
     }
-    // Runs without contact hold up nothing. `defaults` checks this mode against the faults.
+    // `exclusive_runs` checks this mode.
     if mode == Overlap::AUTO {
         return None;
     }

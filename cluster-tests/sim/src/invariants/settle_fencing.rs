@@ -1,10 +1,10 @@
-//! Only the last attempt can report a result, a lease does not end before its time, and a firing is not retried
+//! Only the last attempt can report a result other than a success, a lease does not end before its time, and a firing is not retried
 //! before its delay has passed. A job that runs elsewhere ends by a ping, or when its grace is over.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use campanile_core::machine::command::Operation;
-use campanile_core::model::attempt::AttemptReport;
+use campanile_core::model::attempt::{AttemptReport, AttemptResult};
 use campanile_core::model::event::{AfterAttempt, Event, EventRow};
 use campanile_core::model::firing::{FiringId, FiringResult};
 use campanile_core::model::reply::Reply;
@@ -19,6 +19,8 @@ use crate::history::CommittedEntry;
 #[derive(Debug, Default)]
 pub(super) struct SettleFencing {
     waits: BTreeMap<FiringId, (AttemptNumber, Timestamp)>,
+    /// The unfinished firings of which an overtaken attempt has succeeded.
+    succeeded: BTreeSet<FiringId>,
 }
 
 impl Invariant for SettleFencing {
@@ -28,6 +30,7 @@ impl Invariant for SettleFencing {
 
     fn step(&mut self, step: &CommittedEntry<'_>, found: &mut Findings) {
         self.check_replies(step, found);
+        self.succeeded.extend(overtaken_successes(step).map(|(firing, _)| firing));
         for row in step.rows {
             if let Some(violation) = self.observe(step, row) {
                 found.add(self.name(), || format!("entry {}: {violation}", step.index));
@@ -58,6 +61,11 @@ impl SettleFencing {
                     (None, AfterAttempt::Retry { .. }) => ended(step, *firing, row.at, true),
                     // A user, a newer firing or the deletion of the schedule cancelled it.
                     (None, AfterAttempt::End { state: FiringResult::Cancelled, .. }) => None,
+                    (None, AfterAttempt::End { state: FiringResult::Succeeded, .. })
+                        if self.succeeded.remove(firing) =>
+                    {
+                        None
+                    }
                     (None, AfterAttempt::End { .. }) if lost_its_only_worker(step, *firing) => None,
                     (None, AfterAttempt::End { state, .. }) => {
                         ended(step, *firing, row.at, *state != FiringResult::TimedOut)
@@ -88,7 +96,8 @@ impl SettleFencing {
                 )
             });
             let repeats = self.waits.get(&item.firing).is_some_and(|(attempt, _)| *attempt == item.attempt);
-            if reply.is_ok() && !has_row && !repeats {
+            let is_overtaken = overtaken_successes(step).any(|it| it == (item.firing, item.attempt));
+            if reply.is_ok() && !has_row && !repeats && !is_overtaken {
                 found.add(self.name(), || {
                     let (firing, attempt) = (item.firing, item.attempt);
                     format!(
@@ -99,6 +108,18 @@ impl SettleFencing {
             }
         }
     }
+}
+
+/// Returns the attempts whose success this entry records while their firing goes on with a later one.
+pub(super) fn overtaken_successes<'a>(
+    step: &'a CommittedEntry<'_>,
+) -> impl Iterator<Item = (FiringId, AttemptNumber)> + 'a {
+    step.rows.iter().enumerate().filter_map(|(index, row)| {
+        let Event::ReportedLate { firing, attempt, report, .. } = &row.event else { return None };
+        let ends = |row: &EventRow| matches!(row.event, Event::AttemptEnded { firing: id, outcome: AfterAttempt::End { .. }, .. } if id == *firing);
+        let is_unfinished = step.before.firing(*firing).is_some() && !step.rows[..index].iter().any(ends);
+        (report.result == AttemptResult::Succeeded && is_unfinished && step.before.format_level().0 >= 12).then_some((*firing, *attempt))
+    })
 }
 
 /// Returns what is wrong with an accepted result. An entry settles first, so the lease must exist before it, or

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use campanile_core::model::event::Event;
 use campanile_core::model::firing::FiringId;
 
+use super::settle_fencing::overtaken_successes;
 use super::{Bounds, Findings, Invariant};
 use crate::history::{CallResult, CommittedEntry, FinalState, SimMillis};
 
@@ -16,11 +17,13 @@ pub(super) struct SuccessIsFinal {
     retries: BTreeMap<(FiringId, u32), SimMillis>,
     /// The attempts that a report has ended.
     reported: BTreeSet<(FiringId, u32)>,
+    /// For an attempt that has succeeded after later ones had begun: the last of those.
+    overtaken_by: BTreeMap<(FiringId, u32), u32>,
 }
 
 impl SuccessIsFinal {
     pub(super) fn new(bounds: Bounds) -> Self {
-        Self { bounds, retries: BTreeMap::new(), reported: BTreeSet::new() }
+        Self { bounds, retries: BTreeMap::new(), reported: BTreeSet::new(), overtaken_by: BTreeMap::new() }
     }
 }
 
@@ -30,6 +33,10 @@ impl Invariant for SuccessIsFinal {
     }
 
     fn step(&mut self, step: &CommittedEntry<'_>, _: &mut Findings) {
+        for (id, attempt) in overtaken_successes(step) {
+            self.overtaken_by
+                .extend(step.before.firing(id).map(|firing| ((id, attempt.0), firing.attempt.0)));
+        }
         for row in step.rows {
             match &row.event {
                 Event::AttemptStarted { firing, lease } if lease.attempt.0 > 1 => {
@@ -46,7 +53,8 @@ impl Invariant for SuccessIsFinal {
     fn end(&mut self, end: &FinalState<'_>, found: &mut Findings) {
         for held in &end.history.leases {
             let (firing, attempt) = (held.firing, held.attempt);
-            let Some(began) = self.retries.get(&(firing, attempt + 1)) else { continue };
+            let last = self.overtaken_by.get(&(firing, attempt)).unwrap_or(&attempt);
+            let Some(began) = self.retries.get(&(firing, last + 1)) else { continue };
             for settle in held.settles.iter().filter(|settle| settle.outcome == "succeeded") {
                 let is_undisputed = *began > settle.ended_at + self.bounds.watch.as_millis()
                     && !self.reported.contains(&(firing, attempt));

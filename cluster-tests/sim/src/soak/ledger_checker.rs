@@ -270,6 +270,7 @@ mod tests {
         EventRow {
             at,
             event: Event::Fired {
+                follows_item: Default::default(),
                 firing,
                 revision: Revision(1),
                 kind: FiringKind::Scheduled,

@@ -2,7 +2,7 @@
 //!
 //! [`QUEUE`] has a healthy worker, and one that is killed and cut off. The only worker of [`LATE_QUEUE`] starts late.
 
-use campanile_core::primitives::time::Timestamp;
+use campanile_core::primitives::time::{Span, Timestamp};
 use serde_json::{Value, json};
 
 use super::Phases;
@@ -13,11 +13,14 @@ use crate::retrying_client::{Request, RetryingClient};
 pub const NAMESPACE: &str = "plain";
 pub const QUEUE: &str = "plain";
 pub const LATE_QUEUE: &str = "plain-late";
-/// The longest work of a job, in milliseconds. It is longer than the interval of the jobs, and than a silence.
+pub const FAILING_WORKER: &str = "failing";
+/// The job that also gets triggers, timers, backfills and follow-ups.
+pub const BUSY: &str = "busy";
+/// The longest work of a job, in milliseconds. It is longer than the interval of the jobs.
 pub const LONGEST_JOB: u64 = 9_000;
 
 /// Returns the jobs. Those with an end have `left` milliseconds at most.
-fn definitions(client: &mut RetryingClient, now: Timestamp, left: u64) -> [(&'static str, Value); 9] {
+fn definitions(client: &mut RetryingClient, now: Timestamp, left: u64) -> [(&'static str, Value); 12] {
     let command = |queue| json!({ "command": { "run": "true", "queue": queue } });
     let webhook = |path| json!({ "webhook": { "url": format!("http://plain-{path}.example/{path}") } });
     let every = |every, target| json!({ "specs": [{ "every": every }], "target": target });
@@ -25,7 +28,13 @@ fn definitions(client: &mut RetryingClient, now: Timestamp, left: u64) -> [(&'st
         let end_at = later(now, client.rng.below(left.max(1)));
         json!({ "specs": [{ "every": "7s" }], "end_at": end_at, "target": target })
     };
+    let in_queue = || json!({ "queue": { "name": QUEUE } });
+    let source = json!({ "specs": [{ "every": "8s" }], "target": webhook("ok"), "on_success": { "schedule": format!("{NAMESPACE}/{BUSY}") } });
+    let dependent = json!({ "after": ["source"], "period": { "every": "8s" }, "target": in_queue() });
     [
+        (BUSY, every("6s", in_queue())),
+        ("source", source),
+        ("dependent", dependent),
         ("command", every("4s", command(QUEUE))),
         ("function", every("5s", json!({ "queue": { "name": QUEUE } }))),
         ("webhook", every("3s", webhook("slow"))),
@@ -56,5 +65,30 @@ pub(super) async fn create(mut client: RetryingClient, phases: Phases) {
             }
             client.pause(500, 2_000).await;
         }
+    }
+    while !phases.is_quiet() {
+        let (request, key) = (further_run(&mut client, phases.time.now()), client.key());
+        client.send_until_final(&request, Some(key)).await;
+        client.pause(2_000, 12_000).await;
+    }
+}
+
+/// Returns a request that starts the busy job in another way than by its times.
+fn further_run(client: &mut RetryingClient, now: Timestamp) -> Request {
+    let name = if client.rng.percent(70) { BUSY } else { "source" };
+    let path = format!("/v1/schedules/{NAMESPACE}/{name}");
+    match client.rng.below(5) {
+        0 => Request::with("POST", format!("{path}/trigger"), json!({ "payload": { "order": 1 } })),
+        1 => Request::with(
+            "POST",
+            format!("{path}/timers"),
+            json!({ "set": [{ "key": "order", "delay": "1s" }] }),
+        ),
+        2 => {
+            let [after, until] = [40, 20].map(|secs| later(now - Span::from_secs(secs), 0));
+            let body = json!({ "schedule": format!("{NAMESPACE}/{name}"), "after": after, "until": until, "refire": true });
+            Request::with("POST", "/v1/backfills".into(), body)
+        }
+        _ => Request::with("POST", format!("{path}/trigger"), json!({})),
     }
 }

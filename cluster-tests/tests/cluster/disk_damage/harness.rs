@@ -197,8 +197,7 @@ impl Harness {
 
     /// Runs `campanile verify` for one node.
     pub(crate) fn verify(&self, node: usize) -> binary::CommandOutput {
-        let url = self.cluster.url(node);
-        binary::run_to_end(self.cluster.command(&["verify", "--server", &url]))
+        binary::run_to_end(self.cluster.command_at(node, &["verify", "--only"]))
     }
 
     async fn assert_one_ledger(&mut self) {

@@ -14,7 +14,8 @@ use crate::primitives::time::Span;
 use crate::recurrence::cron::CronSpec;
 use crate::recurrence::spec::Spec;
 
-/// How long an attempt of a webhook can wait to be sent if the definition has no deadline. The firing then times out.
+/// How long an attempt of a webhook can wait to be sent if the definition has no deadline. The firing then times out,
+/// unless it is an item.
 pub const SEND_WITHIN: Span = Span::from_secs(3_600);
 
 /// How long a firing can wait for its only worker (`deliver: every_worker`) if the definition has no deadline. The
@@ -94,8 +95,8 @@ pub enum Overlap {
     Replace,
     /// The active firing ends as `cancelled` at once, its fencing token becomes invalid, and the new one starts.
     Terminate,
-    /// A scheduled run waits while another one holds the [lock](crate::model::firing::Lock). Other firings start at once,
-    /// unless they have a concurrency key. Nothing is stopped.
+    /// The runs of the job's whole [work](crate::model::firing::Work) go one at a time, while items run in parallel unless
+    /// they have a concurrency key. Nothing is stopped.
     Auto(Needs<11>),
 }
 

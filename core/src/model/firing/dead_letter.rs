@@ -34,6 +34,8 @@ pub struct DeadLetterRecord {
     pub chain_at: Since<6, Option<Timestamp>>,
     /// The [payload](crate::model::firing::Firing::payload) of the firing. `None` if only the ledger knows it.
     pub payload: Since<11, Option<Option<Box<str>>>>,
+    /// Whether it was a follow-up of an item, or repeated one.
+    pub follows_item: Since<12, bool>,
 }
 
 impl DeadLetterRecord {

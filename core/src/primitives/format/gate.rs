@@ -39,41 +39,21 @@ gates! {
     /// A change of behaviour that takes effect when all nodes run this release.
     pub enum Gate;
 
-    11 => {
-        /// With `at_most_once`, a request that its deadline stops ends as `timed_out` instead of `unknown`.
-        DeadlineIsFinal,
-        /// `until_next` spares the retries of the first seconds, and that of a lost attempt. It also applies to a run that
-        /// catches up.
-        RetriesBesideNextRun,
-        /// `catch_up.in_queue` also applies to webhooks and backups, and waits for the failover grace of the cluster.
-        OneGrace,
-        /// An unlimited window keeps one-off times, and all times with the mode `all`, through a pause or a freeze.
-        OneOffsOutlastHolds,
-        /// Timers that are being retried leave room for further ones of their schedule.
-        RetriesLeaveRoom,
-        /// After an outage, nodes too get time to renew their leases, and the state says until when.
-        RenewalsAfterOutage,
-        /// Definitions get the safe defaults for the fields that they leave out.
-        SafeDefaults,
-        /// A command of a user with only some namespaces goes only to workers that admit its namespace by name.
-        CommandAdmission,
-        /// A prune spares timers that have fired. Dead letters keep their payload, and each schedule has its share of them.
-        PendingWorkKept,
-        /// Only a 410 for a scheduled time pauses the schedule.
-        GoneNeedsScheduledRun,
-        /// `Retry-After` applies to all spellings of a host.
-        CanonicalThrottles,
-        /// A rate without a burst has a sliding window, and a change of quotas can have a condition.
-        StrictLimits,
-        /// A fixed delay begins when the work has ended, also if its report is late or the cluster has restarted it.
-        DelayFromActualEnd,
-        /// The recent results of a schedule have their durations.
-        RecentDurations,
-        /// A cancelled backfill takes its waiting firings with it, and a cancelled re-run leaves the dead letter that it had.
-        CancellationUndoes,
-        /// An attempt is told the scheduled time of its schedule's last success.
-        LastSuccess,
-        /// A scheduled time whose ping came slightly early succeeds if that run has.
-        EarlyPingSucceeds,
+    12 => {
+        /// Every run of a job's whole work holds that job from its lease to its end, and a run that cannot start blocks no
+        /// other. A new firing is admitted before anything is cancelled for it.
+        ExclusiveRuns,
+        /// The late success of an attempt counts also after a later attempt has started.
+        AnySuccessCounts,
+        /// An item does not time out while it waits for a node to send it.
+        ItemsOutlastLimits,
+        /// Items do not move the last success, and each attempt without a checkpoint gets its present value.
+        ExactSpans,
+        /// After the timeout of a gateway, an attempt lasts until its own timeout.
+        GatewayTimeouts,
+        /// A scheduled time whose ping came slightly early counts for the schedules that run after it.
+        EarlyPingForDependents,
+        /// The last run of `max_firings` does not give up its retries for a next one.
+        LastRunKeepsRetries,
     }
 }

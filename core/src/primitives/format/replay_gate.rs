@@ -149,4 +149,37 @@ gates! {
         /// A problem of the cluster has a summary, and its notices have the problem beside its text.
         ProblemsInNotices,
     }
+    11 => {
+        /// With `at_most_once`, a request that its deadline stops ends as `timed_out` instead of `unknown`.
+        DeadlineIsFinal,
+        /// `until_next` spares the retries of the first seconds, and that of a lost attempt. It also applies to a run that
+        /// catches up.
+        RetriesBesideNextRun,
+        /// `catch_up.in_queue` also applies to webhooks and backups, and waits for the failover grace of the cluster.
+        OneGrace,
+        /// An unlimited window keeps one-off times, and all times with the mode `all`, through a pause or a freeze.
+        OneOffsOutlastHolds,
+        /// Timers that are being retried leave room for further ones of their schedule.
+        RetriesLeaveRoom,
+        /// After an outage, nodes too get time to renew their leases, and the state says until when.
+        RenewalsAfterOutage,
+        /// A command of a user with only some namespaces goes only to workers that admit its namespace by name.
+        CommandAdmission,
+        /// A prune spares timers that have fired. Dead letters keep their payload, and each schedule has its share of them.
+        PendingWorkKept,
+        /// Only a 410 for a scheduled time pauses the schedule.
+        GoneNeedsScheduledRun,
+        /// `Retry-After` applies to all spellings of a host.
+        CanonicalThrottles,
+        /// A fixed delay begins when the work has ended, also if its report is late or the cluster has restarted it.
+        DelayFromActualEnd,
+        /// The recent results of a schedule have their durations.
+        RecentDurations,
+        /// A cancelled backfill takes its waiting firings with it, and a cancelled re-run leaves the dead letter that it had.
+        CancellationUndoes,
+        /// An attempt is told the scheduled time of its schedule's last success.
+        LastSuccess,
+        /// A scheduled time whose ping came slightly early succeeds if that run has.
+        EarlyPingSucceeds,
+    }
 }

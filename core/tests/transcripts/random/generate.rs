@@ -127,7 +127,27 @@ const LINES: &[(u64, &str)] = &[
         settle <last-attempt> retry[ not-before=<later>]",
     ),
     // Attempts
-    (5, "contact (<attempt>|<attempt>|<old-attempt>) (lost|lost|regained)"),
+    (1, "contact (<attempt>|<attempt>|<old-attempt>) (lost|lost|regained)"),
+    (2, "settle <attempt> retry status=504"),
+    (
+        2,
+        "put a/z queue=p overlap=auto[ lane=k][ attempts=2]<actions>\ntrigger a/z\ntake p ttl=1s worker=w\nclock <later>\ntick\n\
+        clock <later>\ntake p worker=v\n\n[settle <last-attempt> <result>\n]settle <old-attempt> ok",
+    ),
+    (
+        2,
+        "put a/x every=(2s|5s) queue=r lane=k overlap=auto[ catch-up=latest window=unlimited in-queue]\n\
+        put a/y every=(2s|5s) (queue=q|url=http://one) lane=k overlap=auto\nclock <later>\ntick\nclock <later>\ntick",
+    ),
+    (
+        2,
+        "put a/z queue=q overlap=auto catch-up=latest window=unlimited in-queue\nput a/y every=2s queue=p on-success=a/z\n\
+        trigger a/y[ payload=1]\ntake p\n\nsettle <last-attempt> ok\nclock <later>\ntick",
+    ),
+    (
+        1,
+        "put a/z every=2s queue=r overlap=skip catch-up=latest window=unlimited in-queue\nclock <later>\ntick\ntimer a/z set=k1 delay=1s",
+    ),
     (2, "begin (<next-attempt>|<old-attempt>)[ lease=1s]"),
     (2, "settle <old-attempt> <result>[ output=text]"),
     (2, "extend (<attempt>|<old-attempt>) ttl=(5s|30s)<progress>"),

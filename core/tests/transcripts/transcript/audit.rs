@@ -18,13 +18,13 @@ use campanile_core::primitives::id::{LogIndex, RerunNumber, ScheduleUid};
 use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_core::query::health::{self, GRACE_PERIOD, HealthContext, LONG_GRACE_PERIOD, Reason};
 use campanile_storage::{Kind, codec};
+use campanile_testkit::exclusion::{Exclusion, Step};
 use serde::Serialize;
 use strum::VariantNames;
 
 use super::alerts::Alerts;
 use super::attempt_input::AttemptInput;
 use super::latest::Latest;
-use super::locks::Locks;
 use super::placement::Placements;
 use super::queue_limits::QueueLimits;
 use super::recovery::Recovery;
@@ -47,6 +47,11 @@ impl Entry<'_> {
     pub fn has_format_11(&self) -> bool {
         self.before.format_level().0 >= 11
     }
+
+    /// Like [`Entry::has_format_11`], for the next format.
+    pub fn has_format_12(&self) -> bool {
+        self.before.format_level().0 >= 12
+    }
 }
 
 /// The name of a list, and of one of its cases.
@@ -60,8 +65,8 @@ pub struct Audit {
     pub recovery: Recovery,
     follow_up_targets: FollowUpTargets,
     attempt_input: AttemptInput,
-    latest: Latest,
-    locks: Locks,
+    pub latest: Latest,
+    pub exclusion: Exclusion,
     placements: Placements,
     sessions: Sessions,
     queue_limits: QueueLimits,
@@ -143,13 +148,14 @@ impl Audit {
         self.a_repeated_request_acts_once(entry);
         self.health_follows_the_results(entry);
         self.tables_have_their_sizes(entry);
-        self.rules.check(entry);
+        let &Entry { before, command, reply, rows, after } = entry;
+        self.exclusion.check(Step { before, command, reply, rows, after }).unwrap();
+        self.rules.check(entry, &self.exclusion);
         self.alerts.check(entry);
         self.recovery.check(entry);
         self.follow_up_targets.check(entry);
         self.attempt_input.check(entry);
         self.latest.check(entry);
-        self.locks.check(entry);
         self.placements.check(entry);
         self.sessions.check(entry);
         self.queue_limits.check(entry);

@@ -1,66 +1,76 @@
 //! Checks the promise to incremental jobs: if each run processes the span from its last success to its scheduled time, no
 //! time is left out.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use campanile_core::model::event::{AfterAttempt, Event, EventRow};
+use campanile_core::model::event::{AfterAttempt, Event};
 use campanile_core::model::firing::{FiringId, FiringKind, FiringResult};
 use campanile_core::primitives::id::ScheduleUid;
 use campanile_core::primitives::time::Timestamp;
+use campanile_testkit::exclusion::Exclusion;
+
+use super::audit::Entry;
 
 #[derive(Debug, Default, Clone)]
 pub struct Spans {
     /// Up to when the successful runs of each schedule have processed everything.
     processed: BTreeMap<ScheduleUid, Timestamp>,
-    /// The highest value that a run of each schedule has got.
-    highest: BTreeMap<ScheduleUid, Option<Timestamp>>,
-    /// The firings that were created since the last restore.
-    fired: Vec<FiringId>,
-    /// What each firing was told.
+    /// The same without the successes before format version 12, of which not all have counted.
+    counted: BTreeMap<ScheduleUid, Timestamp>,
+    /// What the last attempt of each firing was told.
     told: BTreeMap<FiringId, Option<Timestamp>>,
-    for_one_worker: Vec<FiringId>,
-    /// These do not do the work of the schedule.
-    others: Vec<FiringId>,
+    /// The firings that have ended before format version 12, in which a trigger with a payload counts as a run.
+    ended_earlier: BTreeSet<FiringId>,
+    timers: BTreeSet<FiringId>,
+    notifications: BTreeSet<FiringId>,
 }
 
 impl Spans {
-    pub fn check(&mut self, rows: &[EventRow]) {
-        for row in rows {
+    pub fn check(&mut self, entry: &Entry<'_>, exclusion: &Exclusion) {
+        for row in entry.rows {
             match &row.event {
-                // A restore goes back to its backup, so later runs process some time again.
-                Event::Restored { .. } => (self.highest, self.told, self.fired) = Default::default(),
-                Event::Fired { firing, kind: FiringKind::Timer(_) | FiringKind::Notification(_), .. } => {
-                    self.others.push(*firing)
+                Event::Fired { firing, kind: FiringKind::Timer(_), .. } => _ = self.timers.insert(*firing),
+                Event::Fired { firing, kind: FiringKind::Notification(_), .. } => {
+                    _ = self.notifications.insert(*firing)
                 }
-                Event::Fired { firing, .. } => self.fired.push(*firing),
-                Event::WorkerAssigned { firing, .. } => self.for_one_worker.push(*firing),
-                Event::AttemptStarted { firing, lease } => self.started(*firing, lease.last_success.0),
+                Event::AttemptStarted { firing, lease } => self.started(entry, *firing, lease.last_success.0),
                 Event::AttemptEnded { firing, outcome: AfterAttempt::End { state, .. }, .. } => {
-                    self.ended(*firing, *state)
+                    self.ended_earlier.extend((!entry.has_format_12()).then_some(*firing));
+                    self.ended(*firing, *state, exclusion);
                 }
                 Event::ReportedLate { firing, correction, .. } => {
-                    correction.0.iter().for_each(|correction| self.ended(*firing, correction.to));
+                    correction.0.iter().for_each(|correction| self.ended(*firing, correction.to, exclusion));
                 }
                 _ => {}
             }
         }
     }
 
-    fn started(&mut self, id: FiringId, from: Option<Timestamp>) {
-        if let Some(earlier) = self.told.insert(id, from) {
-            return assert_eq!(earlier, from, "the attempts of {id:?} got different values");
+    fn started(&mut self, entry: &Entry<'_>, id: FiringId, from: Option<Timestamp>) {
+        let earlier = self.told.insert(id, from);
+        let Some(firing) = entry.after.firing(id) else { return };
+        if earlier.is_some() && (firing.checkpoint.0.is_some() || !entry.has_format_12()) {
+            return assert_eq!(earlier, Some(from), "the attempts of {id:?} got different values");
         }
         assert!(from <= self.processed.get(&id.uid).copied(), "{id:?} begins at {from:?}, and leaves a gap");
-        let highest = self.highest.entry(id.uid).or_default();
-        let is_new = self.fired.contains(&id) && !self.for_one_worker.contains(&id);
-        assert!(!is_new || from >= *highest, "the value of {id:?} has gone back");
-        *highest = from.max(*highest);
+        if entry.has_format_12() && firing.worker.is_none() {
+            let done = self.counted.get(&id.uid).map(|at| id.scheduled_at.min(*at));
+            assert!(from >= done, "{id:?} begins at {from:?}, and repeats a span");
+            assert!(from <= Some(id.scheduled_at), "the span of {id:?} ends before it begins");
+        }
     }
 
-    fn ended(&mut self, id: FiringId, state: FiringResult) {
-        if state == FiringResult::Succeeded && !self.others.contains(&id) {
-            let processed = self.processed.entry(id.uid).or_insert(id.scheduled_at);
-            *processed = id.scheduled_at.max(*processed);
+    fn ended(&mut self, id: FiringId, state: FiringResult, exclusion: &Exclusion) {
+        let is_earlier = self.ended_earlier.contains(&id);
+        let is_item = if is_earlier { self.timers.contains(&id) } else { exclusion.is_item(id) };
+        if state != FiringResult::Succeeded || is_item || self.notifications.contains(&id) {
+            return;
+        }
+        for spans in
+            [Some(&mut self.processed), (!is_earlier).then_some(&mut self.counted)].into_iter().flatten()
+        {
+            let until = spans.entry(id.uid).or_insert(id.scheduled_at);
+            *until = id.scheduled_at.max(*until);
         }
     }
 }

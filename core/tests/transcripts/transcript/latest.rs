@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use campanile_core::model::attempt::AttemptResult;
+use campanile_core::model::attempt::{AttemptResult, Holder};
 use campanile_core::model::definition::CatchUpMode;
 use campanile_core::model::event::{BY_CATCH_UP, Event};
 use campanile_core::model::firing::{Firing, FiringId, FiringKind, Phase};
@@ -19,29 +19,41 @@ pub struct Latest {
     unserved: BTreeSet<FiringId>,
     /// For each of them that `catch_up` has cancelled, the run that has taken its position, as soon as there is one.
     replacements: BTreeMap<FiringId, Option<FiringId>>,
+    /// A merged follow-up is made up for by a later follow-up, and any other run by a scheduled one.
+    follow_ups: BTreeSet<FiringId>,
+    /// The grace to check, if not the machine's own.
+    pub promised_grace: Option<Span>,
 }
 
 impl Latest {
     pub fn check(&mut self, entry: &Entry<'_>) {
-        let grace = entry.after.failover_grace();
+        let grace = self.promised_grace.unwrap_or(entry.after.failover_grace());
         for row in entry.rows {
             match &row.event {
                 Event::Fired { firing, kind, .. } => {
                     self.unserved.insert(*firing);
-                    if *kind == FiringKind::Scheduled {
+                    let is_follow_up = matches!(kind, FiringKind::FollowUp(_));
+                    if is_follow_up {
+                        self.follow_ups.insert(*firing);
+                    } else if *kind == FiringKind::Scheduled {
                         leaves_no_backlog(entry, *firing, grace);
-                        for (_, by) in self.replacements.iter_mut().filter(|(id, _)| id.uid == firing.uid) {
-                            by.get_or_insert(*firing);
-                        }
+                    } else {
+                        continue;
+                    }
+                    let is_alike =
+                        |id: &FiringId| id.uid == firing.uid && self.follow_ups.contains(id) == is_follow_up;
+                    for (_, by) in self.replacements.iter_mut().filter(|(id, _)| is_alike(id)) {
+                        by.get_or_insert(*firing);
                     }
                 }
                 Event::AttemptStarted { firing, lease } => {
                     // A missed run is made up for by a later one, and not by an earlier one, a trigger, a timer or a retry.
                     // Once it has a replacement, a run from before that one does not count either.
-                    let is_new_run = lease.attempt.0 == 1
-                        && entry.before.firing(*firing).is_none_or(|it| it.kind.is_scheduled());
+                    let is_scheduled = entry.before.firing(*firing).is_none_or(|it| it.kind.is_scheduled());
                     let is_made_up = |id: &FiringId| {
-                        is_new_run
+                        let is_follow_up = self.follow_ups.contains(id) && self.replacements.contains_key(id);
+                        lease.attempt.0 == 1
+                            && if is_follow_up { self.follow_ups.contains(firing) } else { is_scheduled }
                             && id.uid == firing.uid
                             && id < firing
                             && entry.before.firing(*id).is_none()
@@ -86,11 +98,21 @@ fn leaves_no_backlog(entry: &Entry<'_>, new: FiringId, grace: Span) {
     for old in entry.before.live_firings().filter(|it| it.id.uid == new.uid && keeps_latest(it)) {
         let has_waited = old.kind == FiringKind::Scheduled
             && (old.phase == Phase::Ready
-                || old.phase == Phase::Blocked && old.lock.0 != Lock::Ignored && old.attempt.0 == 0)
+                || old.phase == Phase::Blocked
+                    && (old.lock.0 != Lock::Ignored || old.claim.0.is_some())
+                    && old.attempt.0 == 0)
             && !old.is_on_hold.0
             && entry.after.clock().since(old.decided.at) > grace;
+        // The failure of a node skips no run, and a node that holds the job or its key may have failed.
+        let key = entry.after.firing(new).and_then(|it| it.definition.concurrency_key.as_ref());
+        let is_held_by_node = entry.before.live_firings().any(|it| {
+            it.lease().is_some_and(|lease| matches!(lease.holder, Holder::Node(_)))
+                && (it.id.uid == new.uid || key.is_some() && it.definition.concurrency_key.as_ref() == key)
+        });
+        let is_excused = is_held_by_node
+            || old.claim.0.is_some_and(|claim| entry.after.clock().since(claim.excused_until) <= grace);
         assert!(
-            !has_waited || entry.after.firing(old.id).is_none(),
+            !has_waited || is_excused || entry.after.firing(old.id).is_none(),
             "{:?} still waits beside {new:?}",
             old.id
         );

@@ -8,7 +8,6 @@ pub mod health;
 mod incidents;
 mod last_success;
 mod latest;
-mod locks;
 mod notices;
 mod orders;
 mod past_times;

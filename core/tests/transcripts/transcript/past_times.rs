@@ -1,7 +1,7 @@
 //! Script commands about past scheduled times: backfills, watermark changes and re-runs; and the firing history that
 //! they need.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use campanile_core::machine::command::{CancelBackfill, Operation};
@@ -25,6 +25,7 @@ pub struct Ledger {
     /// The firings that have an ordinal, with the keys of their timers.
     runs_with_ordinal: BTreeMap<FiringId, Option<Box<str>>>,
     causes: BTreeMap<FiringId, FiringId>,
+    item_followers: BTreeSet<FiringId>,
     /// Rows before this time are no longer known.
     since: Timestamp,
 }
@@ -36,6 +37,7 @@ impl Default for Ledger {
             workers: BTreeMap::new(),
             runs_with_ordinal: BTreeMap::new(),
             causes: BTreeMap::new(),
+            item_followers: BTreeSet::new(),
             since: Timestamp::from_millis(i64::MIN),
         }
     }
@@ -44,6 +46,9 @@ impl Default for Ledger {
 impl Ledger {
     pub fn read(&mut self, rows: &[EventRow]) {
         for row in rows {
+            if let Event::Fired { firing, follows_item, .. } = &row.event {
+                self.item_followers.extend(follows_item.0.then_some(*firing));
+            }
             match &row.event {
                 Event::Fired { firing, kind, timer, .. } if firing.run.has_place() => {
                     self.causes.extend(kind.cause().map(|cause| (first_run(*firing), cause)));
@@ -85,6 +90,10 @@ impl FiringHistory for Ledger {
 
     fn cause(&self, firing: FiringId) -> Option<FiringId> {
         self.causes.get(&first_run(firing)).copied().filter(|_| !firing.run.has_place())
+    }
+
+    fn follows_item(&self, firing: FiringId) -> bool {
+        self.item_followers.contains(&firing)
     }
 
     fn known_since(&self) -> Timestamp {

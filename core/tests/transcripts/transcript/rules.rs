@@ -18,6 +18,7 @@ use campanile_core::primitives::id::{LogIndex, ScheduleUid};
 use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_core::recurrence::period::Period;
 use campanile_core::state::join::JoinState;
+use campanile_testkit::exclusion::Exclusion;
 
 use super::audit::Entry;
 use super::recovery::is_orphan;
@@ -43,13 +44,12 @@ impl Rules {
         let (mut rules, rows) =
             (Self::default(), Vec::from_iter(rows.iter().flat_map(|(_, rows)| rows.clone())));
         rules.fixed_delays.check(&rows, machine).unwrap();
-        rules.spans.check(&rows);
         rules
     }
 
-    pub fn check(&mut self, entry: &Entry<'_>) {
+    pub fn check(&mut self, entry: &Entry<'_>, exclusion: &Exclusion) {
         self.fixed_delays.check(entry.rows, entry.after).unwrap();
-        self.spans.check(entry.rows);
+        self.spans.check(entry, exclusion);
         nothing_starts_in_a_hold(entry);
         self.a_period_starts_after_its_upstream(entry);
         a_firing_has_its_period(entry);
@@ -263,8 +263,10 @@ fn a_stall_ends_no_waiting_firing(entry: &Entry<'_>) {
         };
         let replaces = |event: &Event| match event {
             Event::Fired { firing: new, .. } => new.uid == firing.uid || shares_key(new.uid),
-            // The newer one can then meet the quota of its namespace, with or without a stall.
-            Event::Skipped { uid, reason: SkipReason::NamespaceLimit(_), .. } => *uid == firing.uid,
+            // In format version 11, the newer one can then meet the quota of its namespace, with or without a stall.
+            Event::Skipped { uid, reason: SkipReason::NamespaceLimit(_), .. } => {
+                *uid == firing.uid && !entry.has_format_12()
+            }
             _ => false,
         };
         let is_replaced =

@@ -24,10 +24,11 @@ fn event_text(event: &Event) -> String {
         Event::LeaderEpoch { epoch, node, term, .. } => {
             format!("leader node={node} term={term} epoch={epoch}")
         }
-        Event::Fired { firing, revision, kind, payload, timer } => {
+        Event::Fired { firing, revision, kind, payload, timer, follows_item } => {
+            let item = if follows_item.0 { " item" } else { "" };
             let timer = timer.0.as_ref().map_or(String::new(), |key| format!(" key={key}"));
             let payload = payload.0.as_ref().map_or(String::new(), |payload| format!(" payload={payload}"));
-            format!("fired {} r{revision} {}{timer}{payload}", id(*firing), kind_text(*kind))
+            format!("fired {} r{revision} {}{timer}{payload}{item}", id(*firing), kind_text(*kind))
         }
         Event::Skipped { uid, revision, reason, from, to, count, freeze } => {
             let freeze = freeze.0.as_ref().map_or(String::new(), |name| format!(" freeze={name}"));

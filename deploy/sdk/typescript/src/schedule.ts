@@ -35,7 +35,7 @@ export type Settings<Payload = unknown> = {
   readonly payload?: Payload;
   /**
    * What happens at a scheduled time while another run of the job is active. With the default, `auto`, the new run
-   * waits. Timers and triggers start immediately.
+   * waits. Timers, and triggers with a payload, start immediately.
    */
   readonly overlap?: "auto" | "allow" | "skip" | "queue_one" | "queue_all" | "replace" | "terminate";
   /** The attempts after errors. By default they take about an hour, and end when the next run is due. */

@@ -28,9 +28,10 @@ pub struct BackfillRequest {
     /// Whether scheduled times that already fired run again.
     #[schema(required = false)]
     pub refire: bool,
-    /// What happens if another firing of the schedule is active. The default is `allow` if the schedule has that
-    /// policy, else `queue_all`: the firings run one after another, and none is skipped.
-    #[schema(value_type = Option<String>, pattern = "^(allow|skip|queue_one|queue_all|replace|terminate)$")]
+    /// What happens if another firing of the schedule is active. The default is the schedule's policy if that is
+    /// `auto` or `allow`, else `queue_all`. With `auto` and `queue_all`, the firings run one after another, and none is
+    /// skipped.
+    #[schema(value_type = Option<String>, pattern = "^(auto|allow|skip|queue_one|queue_all|replace|terminate)$")]
     pub overlap: Option<Overlap>,
     /// The minimum time between two firings.
     #[schema(required = false)]

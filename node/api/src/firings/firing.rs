@@ -183,7 +183,7 @@ pub struct Attempt {
     pub error: Option<String>,
     /// The end of the response body or of the worker's output.
     pub output: Option<String>,
-    /// True if it was not sent only because its lease has reached the worker late or never.
+    /// True if it was not sent only because its lease has reached the worker late or never, or during an earlier run.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub requeued: bool,
 }

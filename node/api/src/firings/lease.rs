@@ -179,6 +179,9 @@ pub struct LeasedFiring {
     /// because the next attempt must not overlap with this one.
     #[serde(default)]
     pub may_outlive_lease: bool,
+    /// If true, do not start the job while this process is still running another exclusive lease of the schedule.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub exclusive: bool,
     /// True if a user with access to only some namespaces has written the schedule, and the worker has named no
     /// namespaces. A worker with privileges must not run its command.
     #[serde(default)]
@@ -192,8 +195,7 @@ pub struct LeasedFiring {
     /// The period that it runs for, if its schedule has `after` or follows one that has.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub period: Option<Period>,
-    /// The latest scheduled time for which the schedule had succeeded when the first attempt started. Left out if there is
-    /// none.
+    /// The latest scheduled time for which the schedule has succeeded, but not after `scheduled_at`. Left out if there is none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_success: Option<Rfc3339>,
     /// The IANA time zone of the schedule. Left out if it is UTC.

@@ -10,7 +10,7 @@
 use campanile_core::model::definition::{
     CatchUp, CatchUpMode, Delivery, Overlap, Policy, RetryOn, RetryPolicy, Target,
 };
-use campanile_core::primitives::format::{FormatVersion, Gate, Since};
+use campanile_core::primitives::format::Since;
 use campanile_core::primitives::time::Span;
 use campanile_core::recurrence::spec::Spec;
 use serde_json::json;
@@ -31,26 +31,16 @@ const ATTEMPTS: u32 = 20;
 const LONGEST_WAIT: Span = Span::from_secs(600);
 
 /// Reads the fields `preset`, `overlap`, `catch_up`, `delivery`, `retry` and `retry_on`, whose defaults depend on each other.
-///
-/// Until the cluster writes a `format` with these defaults, it keeps those of the previous release. Otherwise its nodes would
-/// undo each other's revisions.
-pub(crate) fn read_policy(
-    fields: &mut ObjectReader<'_>,
-    specs: &[Spec],
-    target: Option<&Target>,
-    format: FormatVersion,
-) -> Policy {
+pub(crate) fn read_policy(fields: &mut ObjectReader<'_>, specs: &[Spec], target: Option<&Target>) -> Policy {
     let has_preset = fields.enum_value("preset", &[(CRON, ())]).is_some();
     let is_ping = target.is_some_and(|target| target.ping().is_some());
     if has_preset && is_ping {
         fields.add_error("preset", "does not apply to a job that runs elsewhere", "leave it out");
     }
-    let is_current = format.has(Gate::SafeDefaults) && !is_ping;
-    let is_safe = is_current || has_preset;
     let has_workers = target.is_none_or(|target| target.queue().is_some());
     let has_fixed_delay = matches!(specs, [Spec::FixedDelay(..)]);
 
-    let can_wait = is_current && !target.is_some_and(Target::is_for_every_worker);
+    let can_wait = !is_ping && !target.is_some_and(Target::is_for_every_worker);
     let overlap = fields.read("overlap").unwrap_or(if can_wait { Overlap::AUTO } else { Overlap::Allow });
     // `queue_all` asks for each run, and a merged run would count towards `max_firings`. A single time is never merged,
     // but needs `in_queue` to be refused in the past (`CatchUp::reach`).
@@ -58,7 +48,7 @@ pub(crate) fn read_policy(
         overlap != Overlap::QueueAll && fields.get("max_firings").is_none() || matches!(specs, [Spec::At(_)]);
     let latest = CatchUp { in_queue: Since(merges), ..CatchUp::new(CatchUpMode::Latest, None) };
     let catch_up =
-        read_catch_up(fields, if is_safe && !has_fixed_delay { latest } else { CatchUp::default() });
+        read_catch_up(fields, if !is_ping && !has_fixed_delay { latest } else { CatchUp::default() });
 
     let given_retry = fields.get("retry").filter(|retry| **retry != json!({}));
     let retry_on = read_retry_on(fields, has_workers, given_retry.is_some());
@@ -66,17 +56,16 @@ pub(crate) fn read_policy(
         Some(retry) => retry["max_attempts"] != 1,
         None => retry_on != RetryOn::default(),
     };
-    let is_command =
-        has_workers && has_preset || is_current && target.is_some_and(|it| it.command().is_some());
+    let is_command = has_workers && has_preset || target.is_some_and(|it| it.command().is_some());
     let usual = if is_command && !asks_for_retries { Delivery::AtMostOnce } else { Delivery::AtLeastOnce };
     let given_delivery = fields.enum_value("delivery", &DELIVERIES);
 
-    let is_auto = Since(is_current && given_delivery.is_none() && given_retry.is_none() && !asks_for_retries);
+    let is_auto = Since(!is_ping && given_delivery.is_none() && given_retry.is_none() && !asks_for_retries);
     let short = RetryPolicy { is_auto, ..RetryPolicy::default() };
     let until_next = catch_up.mode != CatchUpMode::All && overlap != Overlap::QueueAll;
     let long = RetryPolicy { max_attempts: ATTEMPTS, max: LONGEST_WAIT, until_next, ..short };
     // The delay begins only after the retries, and the run that follows is as good as one of them.
-    let retry = if is_safe && !has_fixed_delay { long } else { short };
+    let retry = if !is_ping && !has_fixed_delay { long } else { short };
     Policy {
         overlap,
         catch_up,
@@ -91,20 +80,14 @@ pub(crate) fn read_policy(
 pub(crate) fn default_policy(specs: &[Spec], target: &Target) -> Policy {
     let (empty, errors) = (JsonBody::from_value(json!({})), ValidationErrors::default());
     let fields = Json::new(&empty, "", &errors).fields();
-    fields.map(|mut it| read_policy(&mut it, specs, Some(target), FormatVersion::NEWEST)).unwrap_or_default()
+    fields.map(|mut it| read_policy(&mut it, specs, Some(target))).unwrap_or_default()
 }
 
 /// Lets a webhook without a timeout take until its next run, within [`TIMEOUT`].
-pub(crate) fn set_timeout(
-    fields: &mut ObjectReader<'_>,
-    specs: &[Spec],
-    target: &mut Target,
-    format: FormatVersion,
-) {
+pub(crate) fn set_timeout(fields: &mut ObjectReader<'_>, specs: &[Spec], target: &mut Target) {
     let is_left_out = fields.get("target").is_some_and(|target| target["webhook"]["timeout"].is_null());
     if let Target::Webhook(webhook) = target
         && is_left_out
-        && format.has(Gate::SafeDefaults)
     {
         let (min, max) = TIMEOUT;
         let interval = specs.iter().filter_map(|spec| interval_down_to(&spec.into(), min)).min();

@@ -22,7 +22,6 @@ use super::schedule::Warning;
 use crate::wire::object_reader::{Json, ObjectReader, ValidationErrors};
 use crate::wire::payload::{JsonBody, compact, count_values, too_large};
 use crate::wire::problem::{Code, Problem};
-use campanile_core::primitives::format::FormatVersion;
 use campanile_core::primitives::time::Timestamp;
 
 /// The namespace of a name that has none.
@@ -173,14 +172,14 @@ pub enum PartialApply {
 ///
 /// # Errors
 /// `unknown_field` or `invalid_schedule` with the errors of all schedules. `payload_too_large` if the set has too many.
-pub fn read_apply(bytes: &[u8], format: FormatVersion, now: Timestamp) -> Result<ApplyParams, Problem> {
+pub fn read_apply(bytes: &[u8], now: Timestamp) -> Result<ApplyParams, Problem> {
     let (body, [schedules, resources]) = split(bytes)?;
     let errors = ValidationErrors::default();
     let params = Json::new(&body, "", &errors).object(|fields| {
         // Reports a value that is not a list.
         fields.list("resources");
         let resources = read_resources(&resources, &errors, now);
-        Some(ApplyParams { resources, ..read_fields(fields, &schedules, &errors, format) })
+        Some(ApplyParams { resources, ..read_fields(fields, &schedules, &errors) })
     });
     errors.finish(params)
 }
@@ -248,12 +247,7 @@ fn parse_part(part: &RawValue) -> Result<JsonBody, Problem> {
     }
 }
 
-fn read_fields(
-    fields: &mut ObjectReader<'_>,
-    items: &[&RawValue],
-    errors: &ValidationErrors,
-    format: FormatVersion,
-) -> ApplyParams {
+fn read_fields(fields: &mut ObjectReader<'_>, items: &[&RawValue], errors: &ValidationErrors) -> ApplyParams {
     let dry_run = fields.read("dry_run").unwrap_or(false);
     let prune = fields.read_with("prune_label", read_label);
     if fields.get("schedules").is_none() {
@@ -280,7 +274,7 @@ fn read_fields(
         if names.insert(name.clone(), index).is_some() {
             json.add_error_inside("/name", format!("{name} is in the set twice"), "keep one of them");
         }
-        if let Some(definition) = parse_definition::read_definition(json, &name, &["formerly"], format) {
+        if let Some(definition) = parse_definition::read_definition(json, &name, &["formerly"]) {
             require_prune_label(&definition, prune.as_ref(), json);
             for former in read_former_names(json, &name) {
                 if formerly.insert(former.clone(), name.clone()).is_some() {
@@ -393,7 +387,7 @@ mod tests {
             ),
             schedule_json(r#""namespace": "b", "name": "c", "labels": {"app": "x=y"}, "payload": null"#),
         );
-        let params = read_apply(text.as_bytes(), FormatVersion::NEWEST, Timestamp::EPOCH).unwrap();
+        let params = read_apply(text.as_bytes(), Timestamp::EPOCH).unwrap();
         let names: Vec<String> = params.schedules.iter().map(|(name, _)| name.to_string()).collect();
         assert_eq!(names, ["default/a", "b/c"]);
         assert_eq!(&*params.schedules[0].1.payload, r#"{"n":12345678901234567890123}"#);
@@ -403,23 +397,18 @@ mod tests {
     #[test]
     fn a_set_has_at_most_100_000_schedules() {
         let list = |count: usize| format!(r#"{{"schedules": [{}0]}}"#, "0,".repeat(count - 1));
-        let problem =
-            read_apply(list(MAX_SET + 1).as_bytes(), FormatVersion::NEWEST, Timestamp::EPOCH).unwrap_err();
+        let problem = read_apply(list(MAX_SET + 1).as_bytes(), Timestamp::EPOCH).unwrap_err();
         assert_eq!(
             (problem.code, problem.detail.as_str()),
             (Code::PayloadTooLarge, "100001 schedules are too many for one apply: at most 100000")
         );
         assert_eq!(
-            read_apply(list(MAX_SET).as_bytes(), FormatVersion::NEWEST, Timestamp::EPOCH).unwrap_err().code,
+            read_apply(list(MAX_SET).as_bytes(), Timestamp::EPOCH).unwrap_err().code,
             Code::InvalidSchedule
         );
         let wrong = [("[]", Code::InvalidSchedule), ("{", Code::BadRequest), ("", Code::InvalidSchedule)];
         for (text, code) in wrong {
-            assert_eq!(
-                read_apply(text.as_bytes(), FormatVersion::NEWEST, Timestamp::EPOCH).unwrap_err().code,
-                code,
-                "{text}"
-            );
+            assert_eq!(read_apply(text.as_bytes(), Timestamp::EPOCH).unwrap_err().code, code, "{text}");
         }
     }
 
@@ -432,7 +421,7 @@ mod tests {
             schedule_json(r#""name": "a b""#),
             schedule_json(r#""name": "a", "labels": {}"#),
         );
-        let problem = read_apply(text.as_bytes(), FormatVersion::NEWEST, Timestamp::EPOCH).unwrap_err();
+        let problem = read_apply(text.as_bytes(), Timestamp::EPOCH).unwrap_err();
         let pointers: Vec<&str> = problem.errors.iter().map(|error| error.pointer.as_str()).collect();
         assert_eq!(
             pointers,
@@ -450,8 +439,7 @@ mod tests {
         for label in ["5", "\"app\"", "\"=x\"", "{}", r#"{"a": 1}"#, r#"{"a": "1", "b": "2"}"#] {
             let text = format!(r#"{{"schedules": [], "prune_label": {label}}}"#);
             assert_eq!(
-                read_apply(text.as_bytes(), FormatVersion::NEWEST, Timestamp::EPOCH).unwrap_err().errors[0]
-                    .pointer,
+                read_apply(text.as_bytes(), Timestamp::EPOCH).unwrap_err().errors[0].pointer,
                 "/prune_label",
                 "{label}"
             );

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use campanile_core::model::definition::{
     Deadline, Definition as CoreDefinition, Policy, ScheduleName, Target as CoreTarget,
 };
-use campanile_core::primitives::format::{FormatVersion, Since};
+use campanile_core::primitives::format::Since;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -97,7 +97,7 @@ pub struct ScheduleDefinition {
     #[schema(pattern = "^cron$")]
     pub preset: Option<String>,
     /// The concurrency policy: what happens at a scheduled time while an earlier firing is still active. It is `auto` (the run
-    /// waits, while timers and triggers do not), `allow`, `skip`, `queue_one`, `queue_all`, `replace` or `terminate`. Pings and
+    /// waits, unless it is a timer or a trigger with a payload), `allow`, `skip`, `queue_one`, `queue_all`, `replace` or `terminate`. Pings and
     /// `deliver: every_worker` have the default `allow`.
     #[schema(default = "auto", pattern = "^(auto|allow|skip|queue_one|queue_all|replace|terminate)$")]
     pub overlap: Option<String>,
@@ -149,16 +149,12 @@ pub struct ScheduleDefinition {
 }
 
 /// Reads the fields of the definition. `schedule` is its name.
-pub(super) fn read_fields(
-    fields: &mut ObjectReader<'_>,
-    schedule: &ScheduleName,
-    format: FormatVersion,
-) -> Option<CoreDefinition> {
+pub(super) fn read_fields(fields: &mut ObjectReader<'_>, schedule: &ScheduleName) -> Option<CoreDefinition> {
     let is_dependent = fields.get("specs").is_none() && fields.get("after").is_some();
     let specs = if is_dependent { Some(Vec::new()) } else { read_specs(fields) };
     let mut target: Option<KeyedTarget> = fields.required("target", "a schedule needs a target", TARGET_HINT);
     let times = specs.as_deref().unwrap_or_default();
-    target.iter_mut().for_each(|it| set_timeout(fields, times, &mut it.target, format));
+    target.iter_mut().for_each(|it| set_timeout(fields, times, &mut it.target));
     let key = target.as_ref().and_then(|target| target.concurrency_key.as_deref());
     Some(CoreDefinition {
         about: Arc::new(read_metadata(fields)),
@@ -183,7 +179,7 @@ pub(super) fn read_fields(
             expect_success_within: fields.read("expect_success_within"),
             expect_duration: Since(fields.read("expect_duration")),
             after: Since(read_after(fields, schedule)),
-            ..read_policy(fields, times, target.as_ref().map(|it| &it.target), format)
+            ..read_policy(fields, times, target.as_ref().map(|it| &it.target))
         }),
         on_failure: fields.read_with("on_failure", |json| read_action(json, schedule)).map(Box::new),
         on_success: fields.read_with("on_success", |json| read_action(json, schedule)).map(Box::new),

@@ -190,7 +190,6 @@ mod tests {
         parse_definition::read(
             &JsonBody::parse(text.as_bytes()).unwrap(),
             &ScheduleName::new("a", "b").unwrap(),
-            campanile_core::primitives::format::FormatVersion::NEWEST,
         )
         .unwrap()
     }

@@ -2,7 +2,6 @@
 //! command would keep the retries of a webhook.
 
 use campanile_core::model::definition::{Overlap, ScheduleName};
-use campanile_core::primitives::format::FormatVersion;
 use serde_json::Value;
 
 use super::parse_definition;
@@ -15,9 +14,7 @@ const POLICIES: [&[&str]; 4] = [RETRIES, &["/catch_up"], &["/overlap"], &["/targ
 /// Removes the policies that have their default, so that they follow the edit. A schedule of an earlier release has none.
 /// `has_preset` also removes those that the preset replaces.
 pub fn prepare(definition: &mut Value, name: &ScheduleName, has_preset: bool) {
-    let read = |value: &Value| {
-        parse_definition::read(&JsonBody::from_value(value.clone()), name, FormatVersion::NEWEST).ok()
-    };
+    let read = |value: &Value| parse_definition::read(&JsonBody::from_value(value.clone()), name).ok();
     let stored =
         read(definition).filter(|it| it.policy.overlap == Overlap::AUTO || it.policy.retry.is_auto.0);
     // If a part of the retries was chosen, the other parts follow it. `delivery` comes last: it would pass for the consequence

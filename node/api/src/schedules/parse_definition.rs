@@ -16,7 +16,6 @@ use crate::wire::payload::JsonBody;
 use crate::wire::problem::Problem;
 use crate::wire::suggest::check_printable;
 use crate::wire::time::Rfc3339;
-use campanile_core::primitives::format::FormatVersion;
 
 /// The maximum length of a display name, in characters.
 const MAX_DISPLAY_NAME: usize = 200;
@@ -26,13 +25,13 @@ const MAX_DESCRIPTION: usize = 4 * 1024;
 /// Read-only fields of responses.
 const READ_ONLY: [&str; 6] = ["uid", "revision", "created_at", "updated_at", "updated_by", "status"];
 
-/// Reads the definition of the schedule `name`, for a cluster that writes this `format`.
+/// Reads the definition of the schedule `name`.
 ///
 /// # Errors
 /// `unknown_field` or `invalid_schedule`, with every error.
-pub fn read(body: &JsonBody, name: &ScheduleName, format: FormatVersion) -> Result<Definition, Problem> {
+pub fn read(body: &JsonBody, name: &ScheduleName) -> Result<Definition, Problem> {
     let errors = ValidationErrors::default();
-    let definition = read_definition(Json::new(body, "", &errors), name, &[], format);
+    let definition = read_definition(Json::new(body, "", &errors), name, &[]);
     errors.finish(definition)
 }
 
@@ -41,7 +40,6 @@ pub(super) fn read_definition(
     json: Json<'_>,
     name: &ScheduleName,
     others: &[&'static str],
-    format: FormatVersion,
 ) -> Option<Definition> {
     let mut has_key_beside = false;
     let definition = json.object(|fields| {
@@ -50,7 +48,7 @@ pub(super) fn read_definition(
         fields.ignore(others);
         check_name(fields, name);
         check_status(fields);
-        read_fields(fields, name, format)
+        read_fields(fields, name)
     })?;
     for error in definition.check().err().into_iter().flatten() {
         let is_key = error.pointer == "/concurrency_key" && matches!(definition.target, Target::Queue(_));

@@ -195,7 +195,7 @@ impl Resource {
                 Operation::PutCalendar(PutCalendar { name: (*name).into(), calendar, condition, request })
             }
             Settings::Queue(update) => {
-                let settings = update.onto(machine.queue_settings(&name), machine.format_level());
+                let settings = update.onto(machine.queue_settings(&name));
                 Operation::PutQueue(PutQueue { name, settings, condition, request })
             }
             Settings::Quota(limits) => Operation::SetLimits(SetLimits {

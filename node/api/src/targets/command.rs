@@ -20,8 +20,8 @@ use service::{Service, syntax};
 pub const DEFAULT_QUEUE: &str = "default";
 /// The most paths in `env_file`.
 const MAX_ENV_FILES: usize = 16;
-/// Starts `run` in the lease of a command with `env_file` or `systemd`, before the real `shell` and `run`. Workers of 0.4.0
-/// accept only this form. It goes when 0.4.0 is no longer the previous release.
+/// Starts `run` in the lease of a command with `env_file` or `systemd`, before the real `shell` and `run`. Only nodes of
+/// 0.5.0 send this form, so workers must read it until 0.5.0 is no longer the previous release.
 const REFUSAL: &str =
     "/bin/sh -c 'echo \"this worker is too old for env_file and systemd: upgrade it\" >&2; exit 127'";
 
@@ -37,8 +37,7 @@ pub struct Command {
     #[schema(default = true)]
     pub shell: bool,
     /// `true` means that `run` has the lines of a systemd service, such as `ExecStart=`. The worker follows them by the
-    /// rules of systemd, without a shell. In a lease, `run` then is a command that fails, with `shell` and `run` as its
-    /// last two words, so that a worker that does not know this field runs nothing else.
+    /// rules of systemd, without a shell.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub systemd: bool,
     /// The text on standard input. By default, it is the payload.
@@ -53,7 +52,7 @@ pub struct Command {
     pub secret_env: BTreeMap<String, String>,
     /// Files on the machine of the worker with further variables, which override `env`. The worker reads them as systemd
     /// reads `EnvironmentFile=`. Each is an absolute path and can have wildcards. After `-`, it can be missing. A request
-    /// can also have one path instead of a list. In a lease, `run` has the same form as with `systemd`.
+    /// can also have one path instead of a list.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schema(max_items = 16, examples(json!(["-/etc/default/backup"])))]
     pub env_file: Vec<String>,
@@ -115,16 +114,6 @@ impl Command {
     #[must_use]
     pub fn new(run: &str) -> Self {
         (&CoreCommand::new(run, DEFAULT_QUEUE)).into()
-    }
-
-    /// Returns the command as a lease has it.
-    #[must_use]
-    pub fn into_leased(self) -> Self {
-        if !self.follows_systemd() {
-            return self;
-        }
-        let run = format!("{REFUSAL} {} '{}'", self.shell, self.run.replace('\'', r"'\''"));
-        Self { run, shell: false, ..self }
     }
 
     /// Returns the command of a schedule from a lease, which has it as it is or after `REFUSAL`.

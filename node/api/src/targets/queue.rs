@@ -6,7 +6,6 @@ use campanile_core::machine::Machine;
 use campanile_core::model::definition::check_segment;
 use campanile_core::model::queue::{Namespaces, QueueOrder, QueueSettings, Rate as CoreRate};
 use campanile_core::primitives::format::Since;
-use campanile_core::primitives::format::{FormatVersion, Gate};
 use campanile_core::primitives::time::Timestamp;
 use campanile_core::query;
 use serde::{Deserialize, Serialize};
@@ -86,7 +85,7 @@ impl QueueUpdate {
 
     /// Returns the settings that replace `current`. A program that does not know namespaces cannot open a queue.
     #[must_use]
-    pub fn onto(&self, current: QueueSettings, format: FormatVersion) -> QueueSettings {
+    pub fn onto(&self, current: QueueSettings) -> QueueSettings {
         let mut settings = self.settings.clone();
         if settings.rate == current.rate
             && settings.burst.0.is_some()
@@ -95,7 +94,7 @@ impl QueueUpdate {
             // A response spells out the burst of an older rate, and writing it back is no change.
             settings.burst = current.burst;
         } else if settings.rate.is_some() && settings.burst.0.is_none() {
-            settings.has_sliding_window = Since(format.has(Gate::StrictLimits));
+            settings.has_sliding_window = Since(true);
         }
         if self.keeps_namespaces {
             settings.namespaces = current.namespaces;

@@ -58,7 +58,7 @@ pub struct Unchecked {
 /// # Errors
 /// The problem with which a node would refuse it.
 pub fn check(body: &[u8], now: Timestamp, next: usize) -> Result<Checked, Problem> {
-    let params = read_apply(body, FormatVersion::NEWEST, now)?;
+    let params = read_apply(body, now)?;
     let mut checked = Checked::default();
     let machine = assumed_state(&params, now, &mut checked)?;
     let set: DefinitionSet<'_> = params.schedules.iter().map(|(name, it)| (name, &**it)).collect();

@@ -46,21 +46,13 @@ use crate::terminal::format::{self, escape_control, plural, shown};
 use crate::terminal::io::Io;
 use crate::terminal::print::Format;
 use crate::terminal::table::{Column, TablePrinter, TableSpec};
-use campanile_core::primitives::format::FormatVersion;
 
 /// Arguments of `campanile agenda`.
 #[derive(Debug, Args)]
 pub(super) struct AgendaArgs {
-    /// Start of the time range, such as tomorrow or -1h. HH:MM means its next occurrence. The path of an existing file
-    /// or directory is read as with --file [default: now]
-    #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
-    from: Vec<PathBuf>,
-    /// More files in the older form `--from FILE FILE`
-    #[arg(value_name = "FILE", requires = "from", hide = true)]
-    more_files: Vec<PathBuf>,
-    /// Older form of --from
-    #[arg(long, value_name = "TIME", value_parser = time_args::timestamp, allow_hyphen_values = true, hide = true)]
-    after: Option<Timestamp>,
+    /// Start of the time range, such as tomorrow or -1h. HH:MM means its next occurrence [default: now]
+    #[arg(long, value_name = "TIME", value_parser = time_args::timestamp, allow_hyphen_values = true)]
+    from: Option<Timestamp>,
     /// End of the time range (exclusive). HH:MM means its first occurrence after the start. A date includes its day
     #[arg(long, value_name = "TIME", value_parser = TimeText::parse, allow_hyphen_values = true)]
     #[arg(conflicts_with = "length")]
@@ -99,27 +91,8 @@ fn length(text: &str) -> Result<Span, String> {
 }
 
 impl AgendaArgs {
-    /// Sorts the values of `--from` into the start and the files. An existing path is a file, even if its name is a time.
-    fn resolve_from(&mut self) -> Result<(), CliError> {
-        let may_be_file = self.files.is_empty();
-        for value in std::mem::take(&mut self.from) {
-            let text = value.to_string_lossy();
-            match time_args::timestamp(&text) {
-                _ if may_be_file && (text == "-" || value.exists()) => self.files.push(value),
-                Ok(at) if self.after.is_none() => self.after = Some(at),
-                Ok(_) => return Err(CliError::usage("the time range has two starts", "use --from once")),
-                Err(hint) => {
-                    let detail = format!("--from {text} is neither a time nor an existing file");
-                    return Err(CliError::usage(detail, format!("{hint}; -f reads files")));
-                }
-            }
-        }
-        self.files.append(&mut self.more_files);
-        Ok(())
-    }
-
     fn range(&self, now: Timestamp) -> Result<Range<Timestamp>, CliError> {
-        let from = self.after.unwrap_or(now);
+        let from = self.from.unwrap_or(now);
         let until =
             self.until.as_ref().map_or(from + self.length, |until| until.end_from(from.next_millis()));
         if until <= from || until > from + MAX_LENGTH {
@@ -149,8 +122,7 @@ static AGENDA: TableSpec<Line> = TableSpec {
     name: |entry| shown(&entry.schedule),
 };
 
-pub(super) async fn run(mut args: AgendaArgs, io: &mut Io<'_>) -> Result<(), CliError> {
-    args.resolve_from()?;
+pub(super) async fn run(args: AgendaArgs, io: &mut Io<'_>) -> Result<(), CliError> {
     let client = connect(&args.connect)?;
     let mut agenda = Agenda::new(&client, io.now, args.range(io.now)?);
     if args.files.is_empty() {
@@ -412,8 +384,8 @@ impl<'a> Agenda<'a> {
         if self.start_of(&schedule).is_none() {
             return Ok(None);
         }
-        let definition = parse_definition::read(&JsonBody::from_value(schedule), name, FormatVersion::NEWEST)
-            .map_err(problem_to_error)?;
+        let definition =
+            parse_definition::read(&JsonBody::from_value(schedule), name).map_err(problem_to_error)?;
         for calendar in definition.exclude.iter().filter_map(Exclusion::calendar) {
             self.fetch_calendar(calendar).await?;
         }
@@ -557,8 +529,7 @@ fn name_of(schedule: &Value) -> String {
 fn definition_of(schedule: &Value) -> Result<(ScheduleName, Definition), CliError> {
     let name = args::name(&name_of(schedule)).map_err(|why| CliError::usage(why, ""))?;
     let definition =
-        parse_definition::read(&JsonBody::from_value(schedule.clone()), &name, FormatVersion::NEWEST)
-            .map_err(problem_to_error)?;
+        parse_definition::read(&JsonBody::from_value(schedule.clone()), &name).map_err(problem_to_error)?;
     Ok((name, definition))
 }
 

@@ -30,12 +30,7 @@ pub(super) struct CreateBackfillArgs {
     pub(super) name: ScheduleName,
     /// Start of the range (inclusive), such as -1d or yesterday. HH:MM means its most recent occurrence
     #[arg(long, value_name = "TIME", value_parser = time_args::past_time, allow_hyphen_values = true)]
-    #[arg(required_unless_present = "after")]
-    from: Option<Timestamp>,
-    /// Older form of --from that excludes the time itself
-    #[arg(long, value_name = "TIME", value_parser = time_args::past_time, allow_hyphen_values = true)]
-    #[arg(hide = true, conflicts_with = "from")]
-    after: Option<Timestamp>,
+    from: Timestamp,
     /// End of the range (inclusive). A date includes its day, and HH:MM means its most recent occurrence [default: the last scheduled time that has
     /// been handled]
     #[arg(long, value_name = "TIME", value_parser = TimeText::parse, allow_hyphen_values = true)]
@@ -43,7 +38,7 @@ pub(super) struct CreateBackfillArgs {
     /// Also repeat the scheduled times that have already run
     #[arg(long)]
     refire: bool,
-    /// Overlap policy for the runs of the backfill [default: allow if the schedule allows overlaps, otherwise
+    /// Overlap policy for the runs of the backfill [default: that of the schedule if it is auto or allow, otherwise
     /// queue_all]
     #[arg(long, value_name = "MODE", value_parser = Overlap::NAMES)]
     pub(super) overlap: Option<String>,
@@ -170,10 +165,10 @@ pub(super) async fn create(
 }
 
 fn body_of(args: &CreateBackfillArgs, now: Timestamp) -> Value {
-    let after = time_args::exclusive_start(args.from, args.after);
+    let after = time_args::exclusive_start(args.from);
     let until = args.until.as_ref().and_then(|until| until.past_end(now));
     without_nulls(json!({
-        "schedule": args.name.as_str(), "after": after.map(timestamp_text), "until": until.map(timestamp_text),
+        "schedule": args.name.as_str(), "after": timestamp_text(after), "until": until.map(timestamp_text),
         "refire": args.refire.then_some(true), "overlap": args.overlap, "pace": args.pace.map(|it| it.to_string()),
         "max_in_flight": args.max_in_flight,
     }))

@@ -26,8 +26,7 @@ use crate::terminal::table::{Column, TableSpec};
 /// States of a dead letter.
 const STATES: [&str; 3] = ["failed", "timed_out", "unknown"];
 /// Flags of [`DeadLetterFilterArgs`]. They are listed because a clap group cannot contain another group.
-const FILTER: [&str; 9] =
-    ["schedule", "namespace", "queue", "state", "from", "after", "until", "incident", "failing"];
+const FILTER: [&str; 8] = ["schedule", "namespace", "queue", "state", "from", "until", "incident", "failing"];
 
 /// Subcommands of `campanile dead-letter`.
 #[derive(Debug, Subcommand)]
@@ -104,10 +103,6 @@ pub(super) struct DeadLetterFilterArgs {
     /// occurrence
     #[arg(long, value_name = "TIME", value_parser = time_args::past_time, allow_hyphen_values = true)]
     from: Option<Timestamp>,
-    /// Older form of --from that excludes the time itself
-    #[arg(long, value_name = "TIME", value_parser = time_args::past_time, allow_hyphen_values = true)]
-    #[arg(hide = true, conflicts_with = "from")]
-    after: Option<Timestamp>,
     /// Only dead letters that ended before this time. HH:MM means its most recent occurrence. A date includes its day
     #[arg(long, value_name = "TIME", value_parser = time_args::past_exclusive_end, allow_hyphen_values = true)]
     #[arg(alias = "before")]
@@ -191,7 +186,7 @@ fn fields(filter: &DeadLetterFilterArgs) -> [(&'static str, Option<String>); 7] 
         ("namespace", filter.namespace.clone()),
         ("queue", filter.queue.clone()),
         ("state", filter.state.clone()),
-        ("after", time_args::exclusive_start(filter.from, filter.after).map(timestamp_text)),
+        ("after", filter.from.map(time_args::exclusive_start).map(timestamp_text)),
         ("before", filter.until.map(timestamp_text)),
         ("incident", filter.incident.clone()),
     ]

@@ -47,11 +47,11 @@ pub(super) struct ExplainArgs {
     /// Scheduled time to explain, such as '2026-12-24 08:07'. HH:MM means its most recent occurrence [default: the most
     /// recent scheduled time]
     #[arg(long, value_name = "TIME", value_parser = time_args::past_time, allow_hyphen_values = true)]
-    #[arg(conflicts_with_all = ["start", "exclude", "from", "after"])]
+    #[arg(conflicts_with_all = ["start", "exclude", "from"])]
     pub(super) at: Option<Timestamp>,
     /// Explain what happened to the timer with this key
     #[arg(long, value_name = "KEY", value_parser = timer::key_in_path)]
-    #[arg(conflicts_with_all = ["at", "start", "exclude", "from", "after"])]
+    #[arg(conflicts_with_all = ["at", "start", "exclude", "from"])]
     pub(super) timer: Option<String>,
     /// Local start time of a recurrence rule, such as 2026-01-30T09:00:00
     #[arg(long, value_name = "LOCAL")]
@@ -68,10 +68,6 @@ pub(super) struct ExplainArgs {
     /// Show the scheduled times of an expression from this time on. HH:MM means its next occurrence [default: now]
     #[arg(long, value_name = "TIME", value_parser = time_args::timestamp, allow_hyphen_values = true)]
     from: Option<Timestamp>,
-    /// Older form of --from that excludes the time itself
-    #[arg(long, value_name = "TIME", value_parser = time_args::timestamp, allow_hyphen_values = true)]
-    #[arg(hide = true, conflicts_with = "from")]
-    after: Option<Timestamp>,
     /// If both day of month and day of week are restricted, match days that fit either field (any) or both (all)
     #[arg(long, value_name = "MODE", value_parser = ["any", "all"], default_value = "any")]
     day_match: String,
@@ -202,7 +198,7 @@ fn preview_json(
     texts: &mut ParseCache,
     io: &Io<'_>,
 ) -> Value {
-    let after = time_args::exclusive_start(args.from, args.after).unwrap_or(io.now);
+    let after = args.from.map_or(io.now, time_args::exclusive_start);
     let all = std::iter::successors(series.next(after), |last| series.next(last.at));
     let next: Vec<Value> = all
         .take(usize::from(args.count))

@@ -92,10 +92,6 @@ pub(super) enum FiringCommand {
         /// occurrence
         #[arg(long, value_name = "TIME", value_parser = time_args::past_time, allow_hyphen_values = true)]
         from: Option<Timestamp>,
-        /// Older form of --from that excludes the time itself
-        #[arg(long, value_name = "TIME", value_parser = time_args::past_time, allow_hyphen_values = true)]
-        #[arg(hide = true, conflicts_with = "from")]
-        after: Option<Timestamp>,
         /// Only firings scheduled before this time. HH:MM means its most recent occurrence. A date includes its day
         #[arg(long, value_name = "TIME", value_parser = time_args::past_exclusive_end, allow_hyphen_values = true)]
         #[arg(alias = "before")]
@@ -154,8 +150,8 @@ pub(super) async fn run(args: RemoteArgs<FiringCommand>, io: &mut Io<'_>) -> Res
     let client = connect(&args.connect)?;
     let format = args.output.format;
     match args.command {
-        FiringCommand::Ls { schedule, namespace, state, worker, from, after, until, limit, stale } => {
-            let after = time_args::exclusive_start(from, after);
+        FiringCommand::Ls { schedule, namespace, state, worker, from, until, limit, stale } => {
+            let after = from.map(time_args::exclusive_start);
             let unfiltered =
                 schedule.clone().filter(|_| state.is_none() && worker.is_none() && after.or(until).is_none());
             let path = schedule
@@ -305,7 +301,11 @@ pub(super) async fn fire(
             // Scripts read the id, so standard output has nothing else.
             let id = escape_control(&id);
             writeln!(io.out, "{id}")?;
-            io.message(&format!("{done}; follow it with `campanile logs {id} --follow`"));
+            let waits = body["reason"].as_str().filter(|_| body["state"] == "waiting");
+            let waits = waits
+                .map(|reason| format!(", but it {}", escape_control(reason.trim_start_matches("it "))))
+                .unwrap_or_default();
+            io.message(&format!("{done}{waits}; follow it with `campanile logs {id} --follow`"));
             Ok(())
         });
     }

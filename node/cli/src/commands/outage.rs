@@ -25,10 +25,6 @@ pub(super) enum OutageCommand {
         /// occurrence
         #[arg(long, value_name = "TIME", value_parser = time_args::past_time, allow_hyphen_values = true)]
         from: Option<Timestamp>,
-        /// Older form of --from that excludes the time itself
-        #[arg(long, value_name = "TIME", value_parser = time_args::past_time, allow_hyphen_values = true)]
-        #[arg(hide = true, conflicts_with = "from")]
-        after: Option<Timestamp>,
         /// Only outages that ended before this time. HH:MM means its most recent occurrence. A date includes its day
         #[arg(long, value_name = "TIME", value_parser = time_args::past_exclusive_end, allow_hyphen_values = true)]
         #[arg(alias = "before")]
@@ -77,9 +73,9 @@ pub(super) async fn run(args: RemoteArgs<OutageCommand>, io: &mut Io<'_>) -> Res
     let client = connect(&args.connect)?;
     let format = args.output.format;
     match args.command {
-        OutageCommand::Ls { from, after, until, limit } => {
+        OutageCommand::Ls { from, until, limit } => {
             let mut request = ApiRequest::get("/v1/outages");
-            for (name, instant) in [("after", time_args::exclusive_start(from, after)), ("before", until)] {
+            for (name, instant) in [("after", from.map(time_args::exclusive_start)), ("before", until)] {
                 if let Some(instant) = instant {
                     request = request.query(name, &timestamp_text(instant));
                 }

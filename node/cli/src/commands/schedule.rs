@@ -200,10 +200,6 @@ pub(super) enum ScheduleCommand {
         /// Start at this time. HH:MM means its next occurrence [default: now]
         #[arg(long, value_name = "TIME", value_parser = timestamp, allow_hyphen_values = true)]
         from: Option<Timestamp>,
-        /// Older form of --from that excludes the time itself
-        #[arg(long, value_name = "TIME", value_parser = timestamp, allow_hyphen_values = true)]
-        #[arg(hide = true, conflicts_with = "from")]
-        after: Option<Timestamp>,
     },
     /// Print the secret ping URL of a heartbeat monitor (a schedule created with --ping)
     PingUrl {
@@ -360,8 +356,8 @@ pub(super) async fn run(mut args: RemoteArgs<ScheduleCommand>, io: &mut Io<'_>) 
             warn_if_url_names_one_node(&client, &url, io).await;
             print_one(io, format, &ping, &url, |io, _| Ok(writeln!(io.out, "{url}")?))
         }
-        ScheduleCommand::Next { name, count, from, after } => {
-            let after = time_args::exclusive_start(from, after);
+        ScheduleCommand::Next { name, count, from } => {
+            let after = from.map(time_args::exclusive_start);
             let request = ApiRequest::get(format!("{}/next", path_of(&name))).query("count", &count);
             let response = client.send(&request.query_if("after", after.map(timestamp_text))).await?;
             if format != Format::Table {

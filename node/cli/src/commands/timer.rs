@@ -47,15 +47,11 @@ pub(super) enum TimerCommand {
         #[arg(value_name = "NAME", value_parser = args::name)]
         name: ScheduleName,
         /// Only timers whose key starts with this text, sorted by key
-        #[arg(long, value_name = "TEXT", conflicts_with_all = ["from", "after", "until"])]
+        #[arg(long, value_name = "TEXT", conflicts_with_all = ["from", "until"])]
         prefix: Option<String>,
         /// Only timers that are due at or after this time, such as +1h or tomorrow. HH:MM means its next occurrence
         #[arg(long, value_name = "TIME", value_parser = time_args::timestamp, allow_hyphen_values = true)]
         from: Option<Timestamp>,
-        /// Older form of --from that excludes the time itself
-        #[arg(long, value_name = "TIME", value_parser = time_args::timestamp, allow_hyphen_values = true)]
-        #[arg(hide = true, conflicts_with = "from")]
-        after: Option<Timestamp>,
         /// Only timers that are due before this time. HH:MM means its next occurrence. A date includes its day
         #[arg(long, value_name = "TIME", value_parser = time_args::exclusive_end, allow_hyphen_values = true)]
         #[arg(alias = "before")]
@@ -128,10 +124,10 @@ pub(super) async fn run(args: RemoteArgs<TimerCommand>, io: &mut Io<'_>) -> Resu
                 Ok(pairs(io, overview(name.as_str(), &read_as(timer)?))?)
             })
         }
-        TimerCommand::Ls { name, prefix, from, after, until, limit } => {
+        TimerCommand::Ls { name, prefix, from, until, limit } => {
             let request = ApiRequest::get(format!("{}/timers", path_of(&name)))
                 .query_if("prefix", prefix)
-                .query_if("after", time_args::exclusive_start(from, after).map(timestamp_text))
+                .query_if("after", from.map(time_args::exclusive_start).map(timestamp_text))
                 .query_if("before", until.map(timestamp_text));
             print_list(&client, request, Some(limit), &TIMERS, format, io).await
         }

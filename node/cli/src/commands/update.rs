@@ -16,17 +16,12 @@ const BACKOFF: Duration = Duration::from_millis(10);
 
 /// Returns the condition that a resource still has this entity tag. Without one, it must not exist.
 pub(super) fn unchanged(etag: Option<&str>) -> Precondition {
-    match etag {
-        None => Precondition::Absent,
-        // During a rolling upgrade, a node of the previous release has no tag for some resources.
-        Some("") => Precondition::None,
-        Some(etag) => Precondition::Unchanged(etag.to_owned()),
-    }
+    etag.map_or(Precondition::Absent, |etag| Precondition::Unchanged(etag.to_owned()))
 }
 
 /// Returns the entity tag of an item of a list, which is null if it does not exist.
 pub(super) fn etag_of(item: &Value) -> Option<&str> {
-    item.is_object().then(|| item["etag"].as_str().unwrap_or_default())
+    item["etag"].as_str()
 }
 
 /// Runs a read and its conditional write, and again if the resource was changed in between.

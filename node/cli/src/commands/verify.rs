@@ -42,10 +42,6 @@ pub(super) struct VerifyArgs {
     /// occurrence
     #[arg(long, value_name = "TIME", value_parser = time_args::past_time, allow_hyphen_values = true)]
     from: Option<Timestamp>,
-    /// Older form of --from that excludes the time itself
-    #[arg(long, value_name = "TIME", value_parser = time_args::past_time, allow_hyphen_values = true)]
-    #[arg(hide = true, conflicts_with = "from")]
-    after: Option<Timestamp>,
     /// Check only runs scheduled up to and including this time or day. If it is later than the last row of FILE, the rows
     /// missing at the end are reported [default: now, or the end of FILE]
     #[arg(long, value_name = "TIME", value_parser = TimeText::parse, allow_hyphen_values = true)]
@@ -60,9 +56,6 @@ pub(super) struct VerifyArgs {
     /// Check only the nodes at the given endpoints, instead of all nodes
     #[arg(long, conflicts_with = "file")]
     only: bool,
-    /// Older form of `--only --endpoint URL`
-    #[arg(long, value_name = "URL", conflicts_with_all = ["file", "only"], hide = true)]
-    server: Option<String>,
     #[command(flatten)]
     connect: Connect,
     #[command(flatten)]
@@ -105,10 +98,10 @@ pub(super) async fn run(args: VerifyArgs, io: &mut Io<'_>) -> Result<(), CliErro
         return exit_status(&[Some(report)], args.wait);
     }
     let client = connect(&args.connect)?;
-    let nodes = match &args.server {
-        Some(server) => vec![client.at(Endpoint::parse(server)?)],
-        None if args.only => (0..client.endpoints().len()).map(|index| client.with_endpoint(index)).collect(),
-        None => each_node(&client).await?,
+    let nodes = if args.only {
+        (0..client.endpoints().len()).map(|index| client.with_endpoint(index)).collect()
+    } else {
+        each_node(&client).await?
     };
     let mut checked = Vec::new();
     for node in nodes {
@@ -226,7 +219,7 @@ fn exit_status(reports: &[Option<VerifyReport>], waited: bool) -> Result<(), Cli
 
 fn build_request(args: &VerifyArgs, now: Timestamp) -> VerifyRequest {
     let namespaces = args.namespace.as_deref().into_iter().map(Into::into).collect();
-    let after = time_args::exclusive_start(args.from, args.after);
+    let after = args.from.map(time_args::exclusive_start);
     let scope = Scope {
         namespaces,
         after,
@@ -279,7 +272,7 @@ async fn verify_node(client: &Client, args: &VerifyArgs, at: &str, io: &mut Io<'
     let heads = args.heads.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
     let call = ApiRequest::get("/v1/verify")
         .query_if("namespace", args.namespace.as_ref())
-        .query_if("after", time_args::exclusive_start(args.from, args.after).map(timestamp_text))
+        .query_if("after", args.from.map(time_args::exclusive_start).map(timestamp_text))
         .query_if("until", args.until.as_ref().and_then(|until| until.past_end(io.now)).map(timestamp_text))
         .query_if("head", (!heads.is_empty()).then_some(heads))
         .query_if("wait", args.wait.then(|| args.connect.timeout.min(MAX_WAIT)))

@@ -85,9 +85,9 @@ fn clock_for(text: &str) -> (Timestamp, String) {
     (now, DATE_ZONE.with_borrow(|own| own.clone().filter(|_| is_date)).unwrap_or(zone))
 }
 
-/// Returns the exclusive start of a range, as the API expects it. `--from` includes its time; the older `--after` does not.
-pub(crate) fn exclusive_start(from: Option<Timestamp>, after: Option<Timestamp>) -> Option<Timestamp> {
-    from.map(|from| from - Span::from_millis(1)).or(after)
+/// Returns the exclusive start of a range, as the API expects it. `--from` includes its time.
+pub(crate) fn exclusive_start(from: Timestamp) -> Timestamp {
+    from - Span::from_millis(1)
 }
 
 /// A valid time whose day depends on other arguments if it has no date.

@@ -86,7 +86,7 @@ impl Adopter {
                     Ok(Examined::Ours(adopted)) => {
                         let Record { attempt, worker, .. } = &adopted.record;
                         let takes_slot = is_start && *worker == spawner.settings.worker;
-                        let entry = attempts.enter(&attempt.firing, attempt.attempt, takes_slot);
+                        let entry = attempts.enter(attempt, takes_slot);
                         report_progress(&entry, &adopted.found);
                         tokio::spawn(follow(spawner.client.clone(), *adopted, entry));
                     }

@@ -45,7 +45,7 @@ impl Dispatcher {
     /// of the same firing wait for it.
     pub(super) async fn run(self: Arc<Self>, grant: Grant, entry: Entry) -> JobResult {
         let (client, attempt) = (&self.spawner.client, Attempt::from(&*grant.leased));
-        if attempt.attempt > 1 {
+        if attempt.attempt > 1 || entry.has_rival() {
             // Another worker process on this machine may have started the earlier attempt, which may still run. Find
             // it and wait for it. If it succeeds, the command does not run again.
             self.adopter.scan().await;

@@ -33,7 +33,6 @@ use super::shutdown::StopOrders;
 use super::spool::{FORMAT, OwnFile, Progress, Record};
 use super::tree::CommandProcesses;
 use super::{os_limits, platform};
-use futures_util::FutureExt;
 
 /// Maximum delay of the report by a slow spool.
 const SPOOL_LIMIT: Duration = Duration::from_secs(1);
@@ -123,7 +122,6 @@ async fn serve(socket: UnixStream, prepared: Prepared) -> io::Result<()> {
         // First, so that a signal counts before the end of a command that has got it too.
         () = supervisor.follow_orders(channel, signals) => {}
         () = supervisor.run(&holder) => {}
-        never = supervisor.worker_is_gone.cancelled().then(|()| holder.keep_in_contact()) => match never {},
         never = holder.track_overdue(|is_overdue| supervisor.set_overdue(is_overdue)) => match never {},
     }
     supervisor.runner.cgroup.iter().for_each(Cgroup::remove);

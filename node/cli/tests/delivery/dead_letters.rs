@@ -43,11 +43,11 @@ fn dead_letters_are_listed_with_filters() {
         assert!(listed.contains(text), "{text}: {listed}");
     }
     let filter =
-        ["-s", "shop/x", "-n", "shop", "-q", "batch", "--state", "timed_out", "--after", AT, "--before", AT];
+        ["-s", "shop/x", "-n", "shop", "-q", "batch", "--state", "timed_out", "--from", AT, "--before", AT];
     let named =
         output(&node, &[["dead-letter", "ls", "-o", "name", "--limit", "7"].as_slice(), &filter].concat());
     assert_eq!(named, "frg_1\n");
-    let query = "schedule=shop%2Fx&namespace=shop&queue=batch&state=timed_out&after=2026-12-01T00%3A00%3A00Z\
+    let query = "schedule=shop%2Fx&namespace=shop&queue=batch&state=timed_out&after=2026-11-30T23%3A59%3A59.999Z\
         &before=2026-12-01T00%3A00%3A00Z&limit=7";
     assert_eq!(
         node.lines(),

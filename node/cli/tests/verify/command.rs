@@ -91,13 +91,10 @@ fn every_node_is_verified_and_an_unreachable_one_is_reported() {
     assert!(all.out.contains("every scheduled time is accounted for"), "{}", all.out);
     assert!(all.err.contains("not verified:"), "{}", all.err);
     assert_eq!(node.lines(), ["GET /v1/cluster?consistency=stale", "GET /v1/verify?namespace=a"]);
-    // `--server` is an older name of the same option.
-    for only in [&["--only", "--endpoint", &url][..], &["--server", &url]] {
-        let one = cli(&[&["verify", "-o", "json"], only].concat());
-        assert_eq!(one.exit, ExitStatus::Done, "{}{}", one.out, one.err);
-        let reports: Value = serde_json::from_str(&one.out).unwrap();
-        assert_eq!((&reports[0]["clean"], reports.as_array().unwrap().len()), (&Value::Bool(true), 1));
-    }
+    let one = cli(&["verify", "-o", "json", "--only", "--endpoint", &url]);
+    assert_eq!(one.exit, ExitStatus::Done, "{}{}", one.out, one.err);
+    let reports: Value = serde_json::from_str(&one.out).unwrap();
+    assert_eq!((&reports[0]["clean"], reports.as_array().unwrap().len()), (&Value::Bool(true), 1));
     let head = head(SampleLedger::get().rows.last().unwrap()).to_string();
     cli(&["verify", "--only", "--endpoint", &url, "--head", &head]);
     assert_eq!(node.lines().last().unwrap(), &format!("GET /v1/verify?head={}", head.replace(':', "%3A")));

@@ -82,6 +82,7 @@ const FAULTS: &[(&str, Plant)] = &[
         let scheduled_at = Timestamp::from_millis(at.as_millis() / 10_000 * 10_000);
         let firing = FiringId { uid, scheduled_at, run: RerunNumber(0) };
         let event = Event::Fired {
+            follows_item: Default::default(),
             firing,
             revision: Revision(1),
             kind: FiringKind::Scheduled,

@@ -16,7 +16,6 @@ use campanile_api::problem::{self, Code};
 use campanile_api::time::Rfc3339;
 use campanile_api::timer::{NewTimer, Timer};
 use campanile_core::model::timer::Timer as CoreTimer;
-use campanile_core::primitives::format::FormatVersion;
 
 #[derive(Debug)]
 pub(super) struct Memory(Mutex<State>);
@@ -81,8 +80,7 @@ impl Memory {
         fields: Value,
         must_be_new: bool,
     ) -> Result<Value, Error> {
-        parse_definition::read(&JsonBody::from_value(fields.clone()), name, FormatVersion::NEWEST)
-            .map_err(rejected)?;
+        parse_definition::read(&JsonBody::from_value(fields.clone()), name).map_err(rejected)?;
         let mut state = self.0.lock();
         if must_be_new && state.schedules.contains_key(name) {
             let detail = format!("the schedule {name} already exists");

@@ -47,7 +47,6 @@ use campanile_api::merge_patch::merge;
 use campanile_api::parse_definition;
 use campanile_api::payload::{JsonBody, Payload};
 use campanile_api::time::Rfc3339;
-use campanile_core::primitives::format::FormatVersion;
 
 /// Maximum number of firings in one call of [`TestApp::advance`].
 const MAX_RUNS: usize = 100_000;
@@ -108,7 +107,7 @@ impl TestApp {
     pub fn declared(&self) -> Result<Vec<Value>, Error> {
         let check = |(name, declared): (&ScheduleName, &super::Declared)| {
             let definition = merge(declared.schedule.clone(), &json!({ "formerly": null }));
-            parse_definition::read(&JsonBody::from_value(definition), name, FormatVersion::NEWEST)
+            parse_definition::read(&JsonBody::from_value(definition), name)
                 .map(|_| declared.schedule.clone())
                 .map_err(|problem| Error::InvalidConfig(format!("{name}: {}", problem.detail)))
         };

@@ -1,10 +1,12 @@
 //! The attempts that a worker has, from their lease to the end of their report.
 //!
-//! They decide how many firings the worker asks for, whether it asks at all, and whether it runs a firing again.
+//! They decide how many firings the worker asks for, whether it asks at all, whether it runs a firing again, and
+//! whether it starts a job that it is still running.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::Outcome;
+use super::report::Attempt;
 use crate::watched::Watched;
 
 /// Maximum number of rejected final outcomes that are remembered. The oldest is forgotten first.
@@ -29,6 +31,10 @@ struct Open {
     firing: String,
     attempt: u32,
     takes_slot: bool,
+    /// The schedule of an exclusive lease, until its work has ended.
+    occupies: Option<String>,
+    /// Whether its work goes on long after it was asked to stop.
+    is_hung: bool,
 }
 
 /// One attempt in the list. It leaves the list when this is dropped.
@@ -38,18 +44,28 @@ pub struct Entry {
     key: u64,
     firing: String,
     attempt: u32,
+    /// The key of another run of its job that the worker was still running when this exclusive lease arrived.
+    rival: Option<u64>,
 }
 
 impl Attempts {
     /// Adds an attempt. With `takes_slot`, it counts for the concurrency of the worker.
     #[must_use]
-    pub fn enter(&self, firing: &str, attempt: u32, takes_slot: bool) -> Entry {
-        let key = self.0.update(|state| {
+    pub fn enter(&self, attempt: &Attempt, takes_slot: bool) -> Entry {
+        let occupies = attempt.exclusive.then(|| attempt.schedule.clone());
+        let (key, rival) = self.0.update(|state| {
+            let has_same_job = |open: &Open| open.occupies == occupies && open.firing != attempt.firing;
+            let find_rival = || state.open.iter().find(|(_, open)| has_same_job(open)).map(|(key, _)| *key);
+            let rival = if attempt.exclusive { find_rival() } else { None };
+            let (firing, number) = (attempt.firing.clone(), attempt.attempt);
             state.last_key += 1;
-            state.open.insert(state.last_key, Open { firing: firing.to_owned(), attempt, takes_slot });
-            state.last_key
+            state.open.insert(
+                state.last_key,
+                Open { firing, attempt: number, takes_slot, occupies, is_hung: false },
+            );
+            (state.last_key, rival)
         });
-        Entry { attempts: self.clone(), key, firing: firing.to_owned(), attempt }
+        Entry { attempts: self.clone(), key, firing: attempt.firing.clone(), attempt: attempt.attempt, rival }
     }
 
     /// Waits until at least `minimum` of `slots` are free, and returns how many are.
@@ -88,6 +104,7 @@ impl Entry {
 
     /// Records the outcome, before it is reported.
     pub fn set_outcome(&self, outcome: &Outcome) {
+        self.release_job();
         if outcome.is_final() {
             self.attempts.0.update(|state| {
                 state.final_outcomes.retain(|(firing, _)| *firing != self.firing);
@@ -97,6 +114,36 @@ impl Entry {
                 state.final_outcomes.push_back((self.firing.clone(), outcome.clone()));
             });
         }
+    }
+
+    /// Records that the work has ended, or will never start.
+    pub(super) fn release_job(&self) {
+        self.change(|open| open.occupies = None);
+    }
+
+    /// Records that the work does not obey the request to stop.
+    pub(super) fn set_hung(&self) {
+        self.change(|open| open.is_hung = true);
+    }
+
+    fn change(&self, change: impl FnOnce(&mut Open)) {
+        self.attempts.0.update(|state| state.open.get_mut(&self.key).map(change));
+    }
+
+    /// Returns true if the worker was still running another run of the job when this exclusive lease arrived.
+    #[must_use]
+    pub const fn has_rival(&self) -> bool {
+        self.rival.is_some()
+    }
+
+    /// Waits until that run has been reported. Fails with its firing if it hangs.
+    pub(super) async fn rival_ended(&self) -> Result<(), String> {
+        let find = |state: &State| match self.rival.and_then(|key| state.open.get(&key)) {
+            Some(rival) if rival.is_hung && rival.occupies.is_some() => Some(Err(rival.firing.clone())),
+            Some(_) => None,
+            None => Some(Ok(())),
+        };
+        self.attempts.0.wait_for(find).await
     }
 
     /// Records that the cluster has accepted the outcome.
@@ -161,9 +208,40 @@ mod tests {
             let text = serde_json::to_string(&outcome.after(StopReason::Expired)).expect("JSON");
             let received: Outcome = serde_json::from_str(&text).expect("an outcome");
             let attempts = Attempts::default();
-            attempts.enter("frg_1", 1, true).set_outcome(&received);
-            let retry = attempts.enter("frg_1", 2, true);
+            attempts.enter(&Attempt::numbered("frg_1", 1), true).set_outcome(&received);
+            let retry = attempts.enter(&Attempt::numbered("frg_1", 2), true);
             assert_eq!(retry.earlier_final_outcome().await, expected);
         }
+    }
+
+    fn exclusive(firing: &str) -> Attempt {
+        Attempt { exclusive: true, ..Attempt::numbered(firing, 1) }
+    }
+
+    #[test]
+    fn only_an_exclusive_lease_has_a_rival_and_only_while_the_work_of_the_same_job_goes_on() {
+        let attempts = Attempts::default();
+        let first = attempts.enter(&exclusive("frg_1"), true);
+        assert!(attempts.enter(&exclusive("frg_2"), true).has_rival());
+        assert!(!attempts.enter(&Attempt::numbered("frg_3", 1), true).has_rival());
+        assert!(
+            !attempts
+                .enter(&Attempt { schedule: "default/other".into(), ..exclusive("frg_4") }, true)
+                .has_rival()
+        );
+        first.set_outcome(&Outcome::succeeded());
+        assert!(!attempts.enter(&exclusive("frg_5"), true).has_rival());
+    }
+
+    #[tokio::test]
+    async fn the_wait_for_a_rival_ends_with_its_report_or_when_it_hangs() {
+        let attempts = Attempts::default();
+        let first = attempts.enter(&exclusive("frg_1"), true);
+        let second = attempts.enter(&exclusive("frg_2"), true);
+        assert_eq!(futures_util::FutureExt::now_or_never(second.rival_ended()), None);
+        first.set_hung();
+        assert_eq!(second.rival_ended().await, Err("frg_1".into()));
+        drop(first);
+        assert_eq!(second.rival_ended().await, Ok(()));
     }
 }

@@ -162,7 +162,7 @@ impl Sender {
             let result = result.or_else(|| lost().map(|lost| Err(lost.detail.clone())));
             // The new entry exists before the old one ends, so the poller never sees the slot as free.
             let next = leases.next().map(|leased| {
-                let entry = attempts.enter(&leased.firing, leased.attempt, true);
+                let entry = attempts.enter(&(&leased).into(), true);
                 (self.poller.grant(leased, sent), entry)
             });
             let _ = reply.send(Reply { result, next });

@@ -12,10 +12,8 @@ use super::lease_timer::{Grant, LeaseTimer};
 use super::output::OutputUpload;
 use super::renew::LeaseRenewer;
 use super::report::{Attempt, JobResult, deliver, requeue};
-use super::session::LIST_INTERVAL;
 use super::{Job, Outcome, StopReason};
 use crate::Client;
-use crate::runtime::now;
 use campanile_api::lease::LeasedFiring;
 
 /// Maximum time for uploading the rest of the output before the outcome is reported.
@@ -51,8 +49,12 @@ impl Holder {
     }
 
     /// Waits until the worker has no earlier attempt of the firing. Returns the result of the lease if the firing must
-    /// not run: an earlier attempt has succeeded or has left processes that could not be stopped, or the lease is lost.
+    /// not run: an earlier attempt has succeeded or has left processes that could not be stopped, the lease is lost, or the
+    /// worker is still running the job.
     pub async fn after_earlier(&self, entry: &Entry) -> Option<JobResult> {
+        if entry.has_rival() {
+            return Some(self.outwait_rival(entry).await);
+        }
         if !entry.has_earlier() {
             return None;
         }
@@ -76,6 +78,28 @@ impl Holder {
             entry.set_accepted();
         }
         Some(result)
+    }
+
+    /// Keeps the lease, and with it the job, until the worker has ended another run of that job. It then gives the lease back,
+    /// because that run may have moved the last success.
+    async fn outwait_rival(&self, entry: &Entry) -> JobResult {
+        let LeasedFiring { firing, schedule, .. } = self.job.leased();
+        tracing::info!(firing, schedule, "waiting for the end of another run of the job");
+        entry.release_job();
+        let ended = tokio::select! {
+            biased;
+            ended = self.hold(entry.rival_ended()) => ended,
+            _ = self.job.cancelled() => Ok(()),
+        };
+        let Err(rival) = ended else {
+            self.give_back("the worker was still running its job").await;
+            return JobResult::Lost;
+        };
+        let error = format!(
+            "this process still runs {rival}, long after it was asked to stop; make the handler obey its cancellation, or \
+             restart the process"
+        );
+        self.report(&Outcome::retry(error).refused()).await
     }
 
     /// Returns true if enough of the lease is left to start. Sends a heartbeat first if one is due. Otherwise gives the lease
@@ -122,17 +146,6 @@ impl Holder {
             biased;
             done = work => done,
             never = self.renewer.run() => match never {},
-        }
-    }
-
-    /// Sends frequent heartbeats in place of a worker that no longer lists its session. Otherwise the cluster would take the
-    /// machine for dead, and start the next run of the job beside this one.
-    pub async fn keep_in_contact(&self) -> Infallible {
-        loop {
-            let (request, until) = (self.renewer.request_at(Instant::now()), now() + LIST_INTERVAL);
-            let heartbeat = self.renewer.client.heartbeat(&self.job.leased().lease, &request, until);
-            // The regular heartbeats find out whether the lease is lost.
-            let _ = tokio::join!(heartbeat, tokio::time::sleep(LIST_INTERVAL));
         }
     }
 

@@ -21,7 +21,7 @@ use crate::error::describe;
 use crate::lease::{read, sign_off_call};
 use crate::request::RequestBody;
 use crate::retry::Backoff;
-use crate::{ApiRequest, Client, Error};
+use crate::{ApiRequest, ApiResponse, Client, Error};
 use campanile_api::lease::{
     ASK_AGAIN, LeaseRequest, LeasedFiring, MAX_HANDLERS, MAX_LEASES, SESSION, SHARED_NAME,
 };
@@ -99,12 +99,6 @@ struct Request {
     open: OpenRequest,
 }
 
-impl Request {
-    fn response_header(&self, name: &str) -> Option<&str> {
-        self.call.response_headers.as_ref()?.get()?.get(name)?.to_str().ok()
-    }
-}
-
 impl Poller {
     pub(super) fn new(client: Client, options: Options) -> Self {
         Self {
@@ -167,12 +161,12 @@ impl Poller {
             };
             let error = match response {
                 None => return Ok(None),
-                Some(Ok(leases)) => {
+                Some(Ok((leases, response))) => {
                     self.contact.record(None);
                     if backoff.has_waited() {
                         tracing::info!(queue = self.options.queue, "the cluster responds again");
                     }
-                    return Ok(self.grants(leases, free, request, stop).await);
+                    return Ok(self.grants(leases, &response, free, request, stop).await);
                 }
                 Some(Err(error)) => error,
             };
@@ -253,7 +247,7 @@ impl Poller {
         &self,
         request: &Request,
         stop: &CancellationToken,
-    ) -> Option<Result<Vec<LeasedFiring>, Error>> {
+    ) -> Option<Result<(Vec<LeasedFiring>, ApiResponse), Error>> {
         if stop.is_cancelled() {
             return None;
         }
@@ -273,14 +267,13 @@ impl Poller {
                 }
             },
         };
-        Some(response.and_then(|response| read(&response)))
+        Some(response.and_then(|response| Ok((read(&response)?, response))))
     }
 
     fn request(&self, free: usize, wait: Duration) -> Result<Request, Error> {
         let call = self.client.lease_call(&self.options.queue, &self.lease_request(free, wait))?;
-        let call = ApiRequest { response_headers: Some(Arc::default()), ..self.with_selection(call) };
         Ok(Request {
-            call,
+            call: self.with_selection(call),
             sent: Instant::now(),
             suspension: SuspensionWatch::start(),
             open: self.session.open_request(),
@@ -370,15 +363,16 @@ impl Poller {
     async fn grants(
         &self,
         leases: Vec<LeasedFiring>,
+        response: &ApiResponse,
         free: usize,
         request: Request,
         stop: &CancellationToken,
     ) -> Option<Vec<Grant>> {
         self.was_accepted.store(true, Ordering::Relaxed);
-        if request.response_header(SESSION).is_some() {
+        if response.header(SESSION).is_some() {
             self.session.set_recorded();
         }
-        let shares_name = request.response_header(SHARED_NAME).is_some();
+        let shares_name = response.header(SHARED_NAME).is_some();
         let has_warned = self.shares_name.swap(shares_name, Ordering::Relaxed);
         if shares_name && !has_warned {
             let Options { queue, name, .. } = &self.options;
@@ -388,7 +382,7 @@ impl Poller {
                 "another process works under the same name: give each worker its own"
             );
         }
-        if leases.is_empty() && request.response_header("preference-applied") != Some(ASK_AGAIN) {
+        if leases.is_empty() && response.header("preference-applied") != Some(ASK_AGAIN) {
             until_stopped(stop, sleep(MIN_POLL_INTERVAL.saturating_sub(request.sent.elapsed()))).await?;
         }
         let sent = request.suspension.correct(request.sent);
@@ -428,7 +422,11 @@ mod tests {
         let poller = worker(&TcpListener::bind("127.0.0.1:0").await.unwrap(), 200).poller;
         let slots = |reserved| poller.slots_for_poll(reserved).now_or_never();
         assert_eq!([0, 100, 101, 200].map(slots), [Some(100), Some(100), None, None]);
-        let _running: Vec<_> = (0..199).map(|attempt| poller.attempts.enter("f", attempt, true)).collect();
+        let _running: Vec<_> = (0..199)
+            .map(|attempt| {
+                poller.attempts.enter(&crate::worker::report::Attempt::numbered("f", attempt), true)
+            })
+            .collect();
         assert_eq!([0, 1].map(slots), [Some(1), None]);
     }
 

@@ -50,12 +50,34 @@ pub struct Attempt {
     pub schedule: String,
     /// Its number.
     pub attempt: u32,
+    /// Whether it must not run beside another such attempt of its schedule.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub exclusive: bool,
 }
 
 impl From<&LeasedFiring> for Attempt {
     fn from(leased: &LeasedFiring) -> Self {
-        let LeasedFiring { lease, firing, schedule, attempt, .. } = leased;
-        Self { lease: lease.clone(), firing: firing.clone(), schedule: schedule.clone(), attempt: *attempt }
+        let LeasedFiring { lease, firing, schedule, attempt, exclusive, .. } = leased;
+        Self {
+            lease: lease.clone(),
+            firing: firing.clone(),
+            schedule: schedule.clone(),
+            attempt: *attempt,
+            exclusive: *exclusive,
+        }
+    }
+}
+
+#[cfg(test)]
+impl Attempt {
+    pub(super) fn numbered(firing: &str, attempt: u32) -> Self {
+        Self {
+            lease: String::new(),
+            firing: firing.into(),
+            schedule: "default/job".into(),
+            attempt,
+            exclusive: false,
+        }
     }
 }
 
@@ -68,7 +90,7 @@ pub enum JobResult {
     Lost,
 }
 
-/// Reports an outcome, and retries without a time limit: it counts as long as no later attempt has started.
+/// Reports an outcome, and retries without a time limit, because a late one can still count.
 pub async fn deliver(client: &Client, attempt: &Attempt, outcome: &Outcome) -> JobResult {
     let firing = &attempt.firing;
     let mut details = Map::new();

@@ -1,5 +1,6 @@
 //! Runs the handler for one lease.
 
+use std::convert::Infallible;
 use std::future::Future;
 use std::time::Duration;
 
@@ -16,6 +17,9 @@ use campanile_api::lease::LeasedFiring;
 
 /// Minimum time for a report while the worker shuts down, even past the end of the lease.
 const LAST_REPORT: Duration = Duration::from_secs(10);
+
+/// How long a handler can go on after its cancellation before later runs of its job go to other workers.
+const HUNG_AFTER: Duration = Duration::from_secs(30);
 
 /// Says whether the worker shuts down, and why.
 #[derive(Debug, Clone)]
@@ -38,7 +42,15 @@ pub(super) async fn run(
         biased;
         result = Box::pin(attempt(&holder, &entry, handling, &reporter, &shutdown)) => result,
         never = holder.track_overdue(|is_overdue| entry.set_overdue(is_overdue)) => match never {},
+        never = Box::pin(track_hang(&holder, &entry)), if holder.job().leased().exclusive => match never {},
     }
+}
+
+async fn track_hang(holder: &Holder, entry: &Entry) -> Infallible {
+    holder.job().cancelled().await;
+    sleep(HUNG_AFTER).await;
+    entry.set_hung();
+    std::future::pending().await
 }
 
 async fn attempt(

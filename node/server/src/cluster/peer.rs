@@ -8,7 +8,7 @@ pub(crate) mod lease_frame;
 pub(crate) mod node_report;
 pub(crate) mod request;
 
-/// The first byte of a request.
+/// The first byte of a request. Nodes of 0.5.0 also send 0x43, which must not be reused while they are supported.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub enum FrameType {
@@ -16,8 +16,6 @@ pub enum FrameType {
     Forward = 1,
     /// An action of a user, for the audit log.
     Action = 0x41,
-    /// Asks from which running attempts a node has heard.
-    Contact = 0x43,
     /// Asks how many workers wait for work on a node.
     IdleWorkers = 0x49,
     /// Asks for the free disk space of a node, its keys for secrets, and whether it is fit.
@@ -36,7 +34,6 @@ impl FrameType {
         let all = [
             Self::Forward,
             Self::Action,
-            Self::Contact,
             Self::IdleWorkers,
             Self::NodeReport,
             Self::Output,
@@ -49,7 +46,7 @@ impl FrameType {
 
 #[cfg(test)]
 mod tests {
-    use super::FrameType::{self, Action, Contact, Forward, IdleWorkers, Lease, NodeReport, Output, Workers};
+    use super::FrameType::{self, Action, Forward, IdleWorkers, Lease, NodeReport, Output, Workers};
 
     #[test]
     fn the_first_bytes_of_requests_are_stable() {
@@ -58,7 +55,6 @@ mod tests {
         let released = [
             (1, Forward),
             (0x41, Action),
-            (0x43, Contact),
             (0x49, IdleWorkers),
             (0x4e, NodeReport),
             (0x4f, Output),

@@ -32,13 +32,12 @@ use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::contact::{ContactLog, LivenessSignal, Report};
 use super::handle::ClusterHandle;
 use super::peer::{self, FrameType, forward_frame};
 use super::presence::{Fleet, KnownWorker};
 use super::worker_registry::{Announcement, IdleWorkers, SeenWorker, WorkerQuery, WorkerRegistry};
 use crate::clock::Now;
-use campanile_core::primitives::id::{LogIndex, NodeId};
+use campanile_core::primitives::id::LogIndex;
 
 /// How long an answer of the other nodes is used before they are asked again.
 const REFRESH_AFTER: Duration = Duration::from_secs(1);
@@ -73,8 +72,6 @@ pub(crate) struct QueueWorkers {
 pub struct WorkerDirectory {
     /// The workers of this node.
     pub(crate) local: WorkerRegistry,
-    /// The signs of life that this node has had from running attempts.
-    pub(crate) contacts: Arc<ContactLog>,
     cluster: Arc<dyn ClusterHandle>,
     by_queue: Cache<Arc<str>, QueueWorkers>,
     idle_elsewhere: Cache<(), Vec<IdleWorkers>>,
@@ -90,10 +87,9 @@ impl fmt::Debug for WorkerDirectory {
 impl WorkerDirectory {
     /// Starts its task in the current runtime.
     pub(crate) fn start(cluster: Arc<dyn ClusterHandle>, clock: Now) -> Arc<Self> {
-        let (local, contacts, large_fleets) = Default::default();
+        let (local, large_fleets) = Default::default();
         let directory = Arc::new(Self {
             local,
-            contacts,
             cluster,
             by_queue: Cache::new(),
             idle_elsewhere: Cache::new(),
@@ -106,15 +102,6 @@ impl WorkerDirectory {
     /// Returns how long a worker keeps a lease that has expired, because commits are slow.
     pub(crate) fn lease_grace(&self) -> Duration {
         self.cluster.latencies().lease_grace()
-    }
-
-    /// Asks all nodes about signs of life. The report of a node that does not respond is `None`.
-    pub(crate) async fn contact_reports(&self, signs: &[LivenessSignal]) -> Vec<(NodeId, Option<Report>)> {
-        let request = peer::request::encode(FrameType::Contact, &signs);
-        let responses = peer::request::ask_others_within(&*self.cluster, &request, PLACEMENT_TIMEOUT).await;
-        let decode = |response: Option<Bytes>| Some(forward_frame::decode(&response?).ok()?.0);
-        let others = responses.into_iter().map(|(node, response)| (node, decode(response)));
-        others.chain([(self.cluster.node(), Some(self.contacts.report(signs)))]).collect()
     }
 
     /// Asks all nodes for workers.
@@ -407,16 +394,19 @@ mod tests {
         let labels = WorkerLabels::from([("gpu".into(), "yes".into())]);
         let query = WorkerQuery {
             queue: Some("q".into()),
-            labels: WorkerLabels::new(),
             after: Some(("q".into(), "w".into())),
             limit: 7,
             is_relayed: false,
             with_functions: false,
         };
         let request = encode_request(&query);
-        let head = br#"{"queue":"q","labels":{},"after":["q","w"],"limit":7}"#;
+        let head = br#"{"queue":"q","after":["q","w"],"limit":7}"#;
         assert_eq!(request, [&[0x52, 1, 0, 0, 0, head.len() as u8][..], &head[..]].concat());
         assert_eq!(decode_request(&request), Some(query.clone()));
+        // A node of 0.5.0 also sends `labels`.
+        let head = br#"{"queue":"q","labels":{},"after":["q","w"],"limit":7}"#;
+        let with_labels = [&[0x52, 1, 0, 0, 0, head.len() as u8][..], &head[..]].concat();
+        assert_eq!(decode_request(&with_labels.into()), Some(query.clone()));
 
         let (queue, name) = ("q".into(), "w".into());
         let said = Announcement { labels, ..Announcement::default() };

@@ -224,9 +224,6 @@ impl Announcement {
 pub(crate) struct WorkerQuery {
     /// Only workers of this queue.
     pub(crate) queue: Option<Arc<str>>,
-    /// Always empty. A node of 0.4.0 rejects a query without this field, so it goes with the next release.
-    #[serde(default)]
-    pub(crate) labels: WorkerLabels,
     /// Only workers after this queue and name.
     pub(crate) after: Option<WorkerKey>,
     /// The maximum number of workers.

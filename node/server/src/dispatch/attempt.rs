@@ -85,7 +85,6 @@ impl Attempt {
                 StopKind::Obsolete => None,
             },
             () = renewal::renew(firing, &self.lease, ends_at, context), if self.is_renewed() => None,
-            never = renewal::keep_in_contact(firing, &self.lease, context) => match never {},
         }
     }
 

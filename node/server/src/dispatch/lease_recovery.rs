@@ -75,7 +75,8 @@ pub(super) async fn wait_attempt_ended(firing: FiringId, attempt: AttemptNumber,
     loop {
         let view = context.cluster.state();
         let runs_or_will = view.firing(firing).is_some_and(|firing| match &firing.phase {
-            Phase::Running(lease) => lease.attempt <= attempt,
+            // After the timeout of a gateway, the attempt goes on without this node.
+            Phase::Running(lease) => lease.attempt <= attempt && !firing.awaits_timeout(),
             Phase::Ready | Phase::Waiting { .. } | Phase::Blocked => firing.attempt < attempt,
         });
         if !runs_or_will {

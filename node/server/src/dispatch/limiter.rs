@@ -1,6 +1,6 @@
 //! Limits how many webhook requests this node sends at once, in total and per host.
 //!
-//! Both limits are shared fairly between namespaces ([`FairSemaphore`]), and each namespace has its own circuit breakers. So
+//! Both limits are shared fairly between namespaces ([`Permits`]), and each namespace has its own circuit breakers. So
 //! if the endpoints of one team hang, other teams can still send to the same host.
 //!
 //! A running request holds a [`RequestPermit`]. A run holds an [`InFlightGuard`] until its result is applied, so that
@@ -13,7 +13,6 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use tokio::time::Instant;
 
-use campanile_core::collections::fair_semaphore::FairSemaphore;
 use campanile_core::machine::Machine;
 use campanile_core::model::definition::ScheduleName;
 use campanile_core::model::firing::{Firing, FiringId};
@@ -29,6 +28,7 @@ use super::affinity::{AffinityKey, Unanswered};
 use super::breaker::{BreakerDecision, BreakerState, Breakers, Probe, RequestResult};
 use super::cancellation::StopSignal;
 use super::next_attempt;
+use super::permits::Permits;
 use crate::head_start::HeadStarts;
 
 /// Maximum number of schedules of a namespace that one check visits: about a millisecond.
@@ -39,8 +39,8 @@ const MAX_QUEUES: usize = 256;
 /// starts.
 const MAX_UNSETTLED_FACTOR: usize = 4;
 
-/// Limits on concurrent requests. A namespace with no request in flight may exceed them by one, so that it never
-/// starves.
+/// Limits on concurrent requests. A namespace or a schedule with no request in flight may exceed them by one, so that it
+/// never starves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DispatchLimits {
     /// In total.
@@ -66,21 +66,14 @@ struct SharedState {
 
 #[derive(Debug, Default)]
 struct LimiterState {
-    permits: FairSemaphore,
-    hosts: HashMap<Arc<str>, Host>,
+    permits: Permits,
+    hosts: HashMap<Arc<str>, Permits>,
     guards: BTreeMap<FiringId, Arc<StopSignal>>,
     /// By namespace. A namespace is removed when it has no failing host.
     breakers: BTreeMap<Arc<str>, Breakers>,
     unanswered: Unanswered,
     /// The queue with which the next check begins.
     next_queue: Arc<str>,
-}
-
-/// The running requests to one host.
-#[derive(Debug)]
-struct Host {
-    permits: FairSemaphore,
-    by_schedule: HashMap<ScheduleUid, usize>,
 }
 
 /// The result of a check.
@@ -165,7 +158,7 @@ pub(super) struct InFlightGuard {
 impl DispatchLimiter {
     /// Creates a limiter without running requests.
     pub fn new(limits: DispatchLimits) -> Self {
-        let state = LimiterState { permits: FairSemaphore::new(limits.in_flight), ..LimiterState::default() };
+        let state = LimiterState { permits: Permits::new(limits.in_flight), ..LimiterState::default() };
         let shared = Arc::new(SharedState { state: Mutex::new(state), freed: Arc::default() });
         Self { limits, shared, head_starts: HeadStarts::default() }
     }
@@ -182,10 +175,10 @@ impl DispatchLimiter {
         is_preferred: impl Fn(AffinityKey, Span) -> bool,
     ) -> Selection {
         let mut state = self.shared.lock();
-        let free = self.limits.in_flight.saturating_sub(state.permits.taken());
+        let free = self.limits.in_flight.saturating_sub(state.permits.requests.taken());
         // Each namespace may start its first request above the limit. Those requests must not count against a further
         // namespace that needs the same exception.
-        let above_limit = state.permits.taken().saturating_sub(self.limits.in_flight);
+        let above_limit = state.permits.requests.taken().saturating_sub(self.limits.in_flight);
         if state.guards.len() >= MAX_UNSETTLED_FACTOR * self.limits.in_flight + above_limit {
             let waits = query::next_work(machine).is_some_and(|at| at <= now);
             return if waits { Selection::Saturated } else { Selection::Idle };
@@ -239,8 +232,10 @@ impl DispatchLimiter {
         found.candidates.retain(|it| machine.firing(it.id).is_some_and(|firing| firing.begin_by > now));
         found.sort();
         let wanted = found.candidates.len();
-        let round_robin =
-            state.permits.round_robin(found.candidates.into_iter().map(|it| (&**it.route.namespace, it)));
+        let round_robin = state
+            .permits
+            .requests
+            .round_robin(found.candidates.into_iter().map(|it| (&**it.route.namespace, it)));
         let acquired =
             round_robin.into_iter().filter_map(|(_, it)| self.acquire(&mut state, machine, it.id, it.route));
         let ready: Vec<ReadyFiring> = acquired.take(max).collect();
@@ -274,8 +269,9 @@ impl DispatchLimiter {
         };
         let has_permit = |uid| {
             let available = || {
-                let host = machine.schedule(uid).and_then(|it| it.definition.target.host());
-                self.available_to_schedule(state, host.map_or("", |(host, _)| host), uid)
+                let Some(schedule) = machine.schedule(uid) else { return 0 };
+                let host = schedule.definition.target.host().map_or("", |(host, _)| host);
+                self.available_to_schedule(state, (schedule.name.namespace(), host), uid)
             };
             check(*by_schedule.borrow_mut().entry(uid).or_insert_with(available) > 0)
         };
@@ -338,8 +334,8 @@ impl DispatchLimiter {
     /// Returns how many more requests a namespace can have to a host, apart from its breaker.
     fn available_at(&self, state: &LimiterState, route: Route<'_>) -> usize {
         match state.hosts.get(route.host) {
-            Some(host) => host.permits.available(route.namespace),
-            None => FairSemaphore::new(self.limits.per_host).available(route.namespace),
+            Some(host) => host.available(route.namespace),
+            None => Permits::new(self.limits.per_host).available(route.namespace),
         }
     }
 
@@ -350,9 +346,16 @@ impl DispatchLimiter {
     }
 
     /// Returns how many more requests a schedule can have to a host.
-    fn available_to_schedule(&self, state: &LimiterState, host: &str, uid: ScheduleUid) -> usize {
-        let own = state.hosts.get(host).and_then(|usage| usage.by_schedule.get(&uid));
-        self.limits.per_host.div_ceil(2).saturating_sub(own.copied().unwrap_or(0))
+    fn available_to_schedule(
+        &self,
+        state: &LimiterState,
+        (namespace, host): (&str, &str),
+        uid: ScheduleUid,
+    ) -> usize {
+        let unused = Permits::new(self.limits.per_host);
+        let of_host = state.hosts.get(host).unwrap_or(&unused);
+        let own = self.limits.per_host.div_ceil(2).saturating_sub(of_host.held_by(uid));
+        own.min(of_host.available_to(namespace, uid)).min(state.permits.available_to(namespace, uid))
     }
 
     /// Collects the runs of a namespace for one host, as long as permits are free.
@@ -375,7 +378,7 @@ impl DispatchLimiter {
             if !sends(uid, now.since(at)) {
                 continue;
             }
-            let max = self.available_to_schedule(state, route.host, uid).min(available);
+            let max = self.available_to_schedule(state, (route.namespace, route.host), uid).min(available);
             if max == 0 {
                 found.is_saturated = true;
                 continue;
@@ -414,7 +417,7 @@ impl DispatchLimiter {
         route: Route<'_>,
     ) -> Option<ReadyFiring> {
         let Route { namespace, host } = route;
-        if state.permits.available(namespace) == 0 || self.available_at(state, route) == 0 {
+        if self.available_to_schedule(state, (namespace, host), id.uid) == 0 {
             return None;
         }
         let firing = machine.firing(id)?;
@@ -425,12 +428,9 @@ impl DispatchLimiter {
             Some(BreakerDecision::RetryAt(_)) => return None,
             decision => decision.and_then(BreakerDecision::probe),
         };
-        state.permits.acquire(namespace);
-        let new_host =
-            || Host { permits: FairSemaphore::new(self.limits.per_host), by_schedule: HashMap::new() };
-        let usage = state.hosts.entry(host.clone()).or_insert_with(new_host);
-        usage.permits.acquire(namespace);
-        *usage.by_schedule.entry(id.uid).or_default() += 1;
+        state.permits.acquire(namespace, id.uid);
+        let of_host = state.hosts.entry(host.clone()).or_insert_with(|| Permits::new(self.limits.per_host));
+        of_host.acquire(namespace, id.uid);
         let signal = Arc::new(StopSignal::new(next_attempt(firing)));
         state.guards.insert(id, Arc::clone(&signal));
         let shared = Arc::clone(&self.shared);
@@ -476,7 +476,7 @@ impl DispatchLimiter {
     pub fn hosts(&self) -> Vec<(Arc<str>, usize)> {
         let state = self.shared.lock();
         let mut hosts: Vec<_> =
-            state.hosts.iter().map(|(host, usage)| (host.clone(), usage.permits.taken())).collect();
+            state.hosts.iter().map(|(host, usage)| (host.clone(), usage.requests.taken())).collect();
         hosts.sort_unstable();
         hosts
     }
@@ -494,14 +494,23 @@ impl DispatchLimiter {
 
     /// Returns the number of running requests.
     pub fn in_flight(&self) -> usize {
-        self.shared.lock().permits.taken()
+        self.shared.lock().permits.requests.taken()
     }
 
     /// Waits until no request is running and every report is applied or dropped.
     pub async fn wait_idle(&self) {
+        self.wait_until(|state| state.guards.is_empty()).await;
+    }
+
+    /// Waits until no request is running.
+    pub async fn wait_responses(&self) {
+        self.wait_until(|state| state.permits.requests.taken() == 0).await;
+    }
+
+    async fn wait_until(&self, is_done: impl Fn(&LimiterState) -> bool) {
         loop {
-            let freed = Arc::clone(&self.shared.freed).notified_owned();
-            if self.shared.lock().guards.is_empty() {
+            let freed = self.released();
+            if is_done(&self.shared.lock()) {
                 return;
             }
             freed.await;
@@ -532,16 +541,10 @@ impl SharedState {
 impl Drop for RequestPermit {
     fn drop(&mut self) {
         let mut state = self.shared.lock();
-        state.permits.release(&self.namespace);
+        state.permits.release(&self.namespace, self.uid);
         if let Some(usage) = state.hosts.get_mut(&self.host) {
-            usage.permits.release(&self.namespace);
-            if let Some(own) = usage.by_schedule.get_mut(&self.uid) {
-                *own -= 1;
-                if *own == 0 {
-                    usage.by_schedule.remove(&self.uid);
-                }
-            }
-            if usage.permits.taken() == 0 {
+            usage.release(&self.namespace, self.uid);
+            if usage.requests.taken() == 0 {
                 state.hosts.remove(&self.host);
             }
         }

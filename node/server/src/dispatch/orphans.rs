@@ -2,7 +2,8 @@
 //!
 //! The node may only be unreachable, and the receiver may still be working on its request. So this applies only to
 //! firings whose attempts can overlap. It is an ordinary report of a broken connection, after which the retry policy
-//! decides.
+//! decides. A run that holds its job or its key is ended only if its request has just begun. An older one is probably a long
+//! job, and the next run would start beside it.
 
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use campanile_core::model::firing::Firing;
 use campanile_core::model::retry::wait_after;
 use campanile_core::primitives::format::FormatVersion;
 use campanile_core::primitives::id::NodeId;
-use campanile_core::primitives::time::Timestamp;
+use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_raft::runtime::poll_interval;
 use tokio::time::{Instant, sleep};
 
@@ -27,6 +28,9 @@ const POLL: Duration = Duration::from_millis(100);
 const RESCAN: Duration = Duration::from_secs(1);
 /// Time limit for committing the reports.
 const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The age up to which the request of a run that holds its job is ended.
+const YOUNG: Span = Span::from_secs(5);
 
 /// Ends the attempts of unreachable nodes whenever this node leads. Never returns.
 pub(super) async fn watch_nodes(context: &DispatchContext) {
@@ -43,7 +47,7 @@ pub(super) async fn watch_nodes(context: &DispatchContext) {
             let gone = unreachable(&context.cluster.probed_status().await);
             // A leader that is cut off itself must not end the attempts of the others when it returns.
             if context.cluster.read_barrier().await.is_ok() && context.cluster.is_leader() {
-                orphans.retain(|(node, _)| gone.contains(node));
+                orphans.retain(|(node, _)| gone.iter().any(|(other, _)| other == node));
                 report(context, orphans).await;
             }
         }
@@ -53,19 +57,24 @@ pub(super) async fn watch_nodes(context: &DispatchContext) {
 
 /// Ends the attempts of an earlier process of this node. Call it before this process starts any.
 pub(super) async fn end_own(context: &DispatchContext) {
-    report(context, find(context, &[context.cluster.node()])).await;
+    report(context, find(context, &[(context.cluster.node(), None)])).await;
 }
 
-fn unreachable(status: &ClusterStatus) -> Vec<NodeId> {
-    status.nodes.iter().filter(|node| node.reachable == Some(false)).map(|node| NodeId(node.id)).collect()
+/// Returns the unreachable nodes, each with the time since when it is, if that is known.
+fn unreachable(status: &ClusterStatus) -> Vec<(NodeId, Option<Timestamp>)> {
+    let gone = status.nodes.iter().filter(|node| node.reachable == Some(false));
+    gone.map(|node| (NodeId(node.id), node.problem.as_ref().and_then(|it| it.since).map(|at| at.0))).collect()
 }
 
 /// Returns a report for each attempt of these nodes that can be retried now.
-fn find(context: &DispatchContext, nodes: &[NodeId]) -> Vec<(NodeId, SettleAttempt)> {
+fn find(context: &DispatchContext, nodes: &[(NodeId, Option<Timestamp>)]) -> Vec<(NodeId, SettleAttempt)> {
     let (state, now) = (context.cluster.state(), context.clock.now());
     let orphan = |firing: &Firing| {
         let lease = firing.lease()?;
-        let node = *nodes.iter().find(|node| lease.holder == Holder::Node(**node))?;
+        let (node, gone_at) = *nodes.iter().find(|(node, _)| lease.holder == Holder::Node(*node))?;
+        if firing.claim.0.is_some() && gone_at.unwrap_or(now).since(lease.started_at) > YOUNG {
+            return None;
+        }
         let error = format!("node {node} stopped responding before it reported a result");
         let (result, sent_at) = (AttemptResult::Broken, lease.started_at);
         let report = AttemptReport::new(result, sent_at, &error);
@@ -86,6 +95,7 @@ fn can_retry(firing: &Firing, now: Timestamp, format: FormatVersion) -> bool {
     webhook_of(firing).is_some()
         && policy.delivery == Delivery::AtLeastOnce
         && firing.may_outlive_lease()
+        && !firing.awaits_timeout()
         && firing.cancel_requested_at.is_none()
         && firing.attempt.0 < policy.retry.max_attempts
         && retry_at < firing.deadline()

@@ -1,20 +1,18 @@
 //! Keeps the lease of a request that takes longer than one lease, as a worker does with heartbeats.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use campanile_core::machine::command::ExtendLease;
 use campanile_core::model::attempt::{Lease, UNRENEWED_TIMEOUT};
-use campanile_core::model::firing::{Firing, Lock};
+use campanile_core::model::firing::Firing;
 use campanile_core::primitives::format::Since;
-use tokio::time::{Instant, sleep, sleep_until, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::{BEGIN_TIMEOUT, DispatchContext, REPORT_RESERVE, lease_duration};
-use crate::cluster::contact::LivenessSignal;
 
 /// Time between two renewals. A lease outlasts three.
 const INTERVAL: Duration = Duration::from_secs(10);
-/// Time until a failed renewal is tried again, and between two signs of life.
+/// Time until a failed renewal is tried again.
 const SECOND: Duration = Duration::from_secs(1);
 
 /// Returns true if the request can take longer than its first lease.
@@ -51,16 +49,5 @@ pub(super) async fn renew(firing: &Firing, lease: &Lease, ends_at: &mut Instant,
             Ok((_, _, Err(_))) => next = Instant::now() + SECOND,
             Ok((_, _, Ok(Err(_)))) | Err(_) => return,
         }
-    }
-}
-
-/// Shows the leader that the request is still being sent, if other firings can wait for it.
-pub(super) async fn keep_in_contact(firing: &Firing, lease: &Lease, context: &DispatchContext) -> Infallible {
-    if firing.lock.0 == Lock::Ignored {
-        return std::future::pending().await;
-    }
-    loop {
-        sleep(SECOND).await;
-        context.contacts.record(LivenessSignal::Attempt(firing.id, lease.attempt));
     }
 }

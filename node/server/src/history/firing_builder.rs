@@ -307,6 +307,12 @@ impl FiringBuilder {
             ("running", _) if cancel_requested_at.is_some() => {
                 Some("it is being cancelled, so that a newer firing can start".to_owned())
             }
+            ("running", _) if live.is_some_and(Live::has_succeeded) => {
+                Some("an earlier attempt has reported a success, so no further one starts".to_owned())
+            }
+            ("running", _) if live.is_some_and(Live::awaits_timeout) => Some(
+                "a gateway has timed out, and the receiver may still be working; the run holds its job until its own timeout".to_owned(),
+            ),
             ("unknown", _) if self.was_in_doubt => Some(MAY_HAVE_RUN.to_owned()),
             ("queued", _) => live.map(|live| match &live.definition.target {
                 Target::Webhook(webhook) => {

@@ -13,6 +13,7 @@ use campanile_core::machine::Machine;
 use campanile_core::model::event::Event;
 use campanile_core::model::firing::FiringId;
 use campanile_core::plan::FiringHistory;
+use campanile_core::primitives::format::Since;
 use campanile_core::primitives::id::{RerunNumber, ScheduleUid};
 use campanile_core::primitives::time::Timestamp;
 use campanile_storage::history::{Order, Window};
@@ -98,6 +99,14 @@ impl FiringHistory for LedgerPast<'_> {
         })
     }
 
+    fn follows_item(&self, firing: FiringId) -> bool {
+        let found = self.find_decision(firing, firing.run.0).unwrap_or_else(|problem| {
+            self.failed.borrow_mut().get_or_insert(problem);
+            None
+        });
+        matches!(found, Some(Event::Fired { follows_item: Since(true), .. }))
+    }
+
     fn known_since(&self) -> Timestamp {
         self.known_since
     }
@@ -119,9 +128,17 @@ impl LedgerPast<'_> {
     }
 
     fn find_cause(&self, firing: FiringId) -> Result<Option<FiringId>, Problem> {
-        for entry in self.store.firing_entries(firing, *firing.run.all_runs().start())? {
-            if let Some(Event::Fired { kind, .. }) = self.store.row_of(&entry)?.map(|row| row.event) {
-                return Ok(kind.cause());
+        match self.find_decision(firing, *firing.run.all_runs().start())? {
+            Some(Event::Fired { kind, .. }) => Ok(kind.cause()),
+            _ => Ok(None),
+        }
+    }
+
+    /// Returns the event with which a run of a firing's scheduled time has fired.
+    fn find_decision(&self, firing: FiringId, run: u32) -> Result<Option<Event>, Problem> {
+        for entry in self.store.firing_entries(firing, run)? {
+            if let Some(event @ Event::Fired { .. }) = self.store.row_of(&entry)?.map(|row| row.event) {
+                return Ok(Some(event));
             }
         }
         Ok(None)

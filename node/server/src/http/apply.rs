@@ -77,7 +77,7 @@ pub(crate) async fn apply(
     let may_write = access::check_write(&app, &principal);
     let credentials = if may_write.is_ok() { Credentials::Shown } else { Credentials::Hidden };
     let set = app.service.run_blocking_for_write(move |service| {
-        let read = read_apply(&body, service.cluster_handle().state().format_level(), service.now());
+        let read = read_apply(&body, service.now());
         // The answer to an invalid set of a reader must be its errors, so only a valid one tells whether it is a dry run.
         let set = ApplyParams { deployment, environment, only, credentials, ..read? };
         if set.dry_run { Ok(set) } else { may_write.map(|()| set) }

@@ -52,7 +52,6 @@ pub(crate) fn forward_handler(handlers: Router, service: Arc<Service>) -> Forwar
                 Some(FrameType::Workers | FrameType::IdleWorkers) => {
                     service.workers.handle_frame(&frame).await
                 }
-                Some(FrameType::Contact) => service.workers.contacts.handle_frame(&frame),
                 Some(FrameType::NodeReport) => node_report::handle_frame(&service.node_report(), &frame),
                 Some(FrameType::Action) => audit::handle_frame(&service, &frame).await,
                 Some(FrameType::Forward) | None => None,

@@ -197,9 +197,8 @@ pub(crate) async fn put(
     let (dry_run, namespaces) = (params.flag("dry_run")?, params.visible_namespaces());
     params.reject_unknown()?;
     let condition = precondition(&headers)?;
-    let (schedule_name, format) = (name.clone(), app.service.cluster_handle().state().format_level());
-    let definition =
-        read_json(&app, body, move |body| parse_definition::read(body, &schedule_name, format)).await;
+    let schedule_name = name.clone();
+    let definition = read_json(&app, body, move |body| parse_definition::read(body, &schedule_name)).await;
     let mut definition = definition.map_err(|mut problem| {
         for error in problem.errors.iter_mut().filter(|error| error.pointer == "/formerly") {
             error.hint = "only a set renames a schedule: send this one to POST /v1/apply".into();

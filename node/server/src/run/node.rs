@@ -95,7 +95,7 @@ pub(super) async fn run(mut config: Config, args: &ServeArgs) -> Result<(), Serv
     }
     let end = node.wait_for_exit(&mut signals).await;
     systemd::stopping();
-    node.stop(end).await
+    node.stop(end, &mut signals).await
 }
 
 /// A running node and its API server.
@@ -137,7 +137,7 @@ impl Node {
     }
 
     /// Stops the node in order. After a fatal error, skips everything that needs a working disk or a majority.
-    async fn stop(self, end: ExitReason) -> Result<(), ServeError> {
+    async fn stop(self, end: ExitReason, signals: &mut Signals) -> Result<(), ServeError> {
         self.services.begin_stopping();
         self.api.close();
         match end {
@@ -149,6 +149,11 @@ impl Node {
             ExitReason::Signal(signal) => {
                 tracing::info!(signal, "stopping");
                 self.services.transfer_leadership().await;
+                tokio::select! {
+                    biased;
+                    () = self.services.finish_webhooks() => {}
+                    _ = signals.received() => {}
+                }
                 let consensus = self.services.stop_tasks().await;
                 if timeout(CLOSE_TIMEOUT, self.api.closed()).await.is_err() {
                     tracing::info!("closing connections that are still open");

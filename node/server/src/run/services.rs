@@ -47,9 +47,10 @@ use crate::service::{Service, ServiceOptions, ServiceParts};
 
 pub use super::clock_skew::stamp_bound;
 
-/// How long requests in flight may take before the leadership is transferred. Most take milliseconds. The next leader
-/// retries a longer one when its lease ends.
+/// How long requests in flight may take before the leadership is transferred. Most take milliseconds.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long they may take after that. With the other steps, a stop stays within the minute that our units and manifests allow.
+const FINISH_TIMEOUT: Duration = Duration::from_secs(45);
 /// How long a leadership transfer may take. After that, the other nodes elect a leader.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -285,10 +286,11 @@ impl NodeServices {
         Arc::clone(&self.cluster) as Arc<dyn ClusterHandle>
     }
 
-    /// Stops in order: accepts no new work, transfers the leadership, then ends all tasks.
+    /// Stops in order: accepts no new work, transfers the leadership, finishes its webhooks, then ends all tasks.
     pub async fn stop(self) {
         self.begin_stopping();
         self.transfer_leadership().await;
+        self.finish_webhooks().await;
         self.stop_tasks().await.stop().await;
     }
 
@@ -301,12 +303,7 @@ impl NodeServices {
     /// Waits for requests in flight, then transfers the leadership. The cluster then needs no election timeout.
     pub(super) async fn transfer_leadership(&self) {
         self.stop.drain.cancel();
-        if timeout(DRAIN_TIMEOUT, self.dispatch_context.limiter.wait_idle()).await.is_err() {
-            tracing::warn!(
-                requests = self.dispatch_context.limiter.in_flight(),
-                "requests are still in flight; they are retried when their leases expire"
-            );
-        }
+        let _ = timeout(DRAIN_TIMEOUT, self.dispatch_context.limiter.wait_idle()).await;
         if !self.cluster.is_leader() {
             return;
         }
@@ -320,6 +317,26 @@ impl NodeServices {
             }
             Err(error) => tracing::info!(%error, "cannot transfer the leadership"),
         }
+    }
+
+    /// Waits for the responses to the webhooks in flight. Otherwise their receivers would go on working, and get them again.
+    pub(super) async fn finish_webhooks(&self) {
+        let limiter = &self.dispatch_context.limiter;
+        if limiter.in_flight() == 0 {
+            return;
+        }
+        tracing::info!(
+            requests = limiter.in_flight(),
+            "waiting for webhooks in flight; another signal stops the node now"
+        );
+        if timeout(FINISH_TIMEOUT, limiter.wait_responses()).await.is_err() {
+            tracing::warn!(
+                requests = limiter.in_flight(),
+                "requests are still in flight; they are retried when their leases expire"
+            );
+        }
+        // The other nodes may have stopped too, so the reports get little time.
+        let _ = timeout(DRAIN_TIMEOUT, limiter.wait_idle()).await;
     }
 
     /// Ends everything except consensus, which may still have to respond to connected clients.
@@ -356,7 +373,6 @@ fn new_dispatch_context(
         metrics: Arc::clone(metrics),
         cluster,
         lease_commands,
-        contacts: Arc::clone(&service.workers.contacts),
     }
 }
 

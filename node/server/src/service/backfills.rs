@@ -156,7 +156,7 @@ fn plan_backfill<'a>(
 ) -> Result<(&'a Arc<Schedule>, BackfillPlan), Problem> {
     let schedule = machine.named(&request.schedule).ok_or_else(|| schedule_not_found(&request.schedule))?;
     let overlap = request.overlap.unwrap_or(match schedule.definition.policy.overlap {
-        Overlap::Allow => Overlap::Allow,
+        own @ (Overlap::Allow | Overlap::Auto(_)) => own,
         // The schedule's own policy could skip most of the range, or cancel runs that have just started.
         _ => Overlap::QueueAll,
     });

@@ -664,9 +664,10 @@ fn show(machine: &Machine, leased: &LeasedFiring, take: &LeaseFromQueue) -> Opti
         checkpoint: Payload(firing.checkpoint.0.clone().unwrap_or_default()),
         labels: labels.map(|(key, value)| (key.to_string(), value.to_string())).collect(),
         payload: Payload(body_of(firing).into()),
-        command: target.command().map(|command| Command::from(command).into_leased()),
+        command: target.command().map(Command::from),
         retry_on: Some((&firing.definition.policy.retry_on).into()),
         may_outlive_lease: firing.may_outlive_lease(),
+        exclusive: firing.is_exclusive(),
         untrusted: firing.definition.has_limited_author.0 && take.namespaces.0.is_all(),
         handler: target
             .queue_target()?

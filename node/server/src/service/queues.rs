@@ -58,7 +58,7 @@ impl Service {
                 _ => Either::Right(self.queue_writes.write().await),
             };
             let machine = self.cluster.state();
-            let settings = update.onto(machine.queue_settings(name), machine.format_level());
+            let settings = update.onto(machine.queue_settings(name));
             let seen = machine
                 .queue(name)
                 .map_or(Precondition::Absent, |it| Precondition::Unchanged(it.updated_index));

@@ -10,7 +10,7 @@ use campanile_core::machine::Machine;
 use campanile_core::machine::command::{Operation, Precondition, SetLimits};
 use campanile_core::model::namespace::Limits;
 use campanile_core::primitives::format::Needs;
-use campanile_core::primitives::format::{Gate, Since};
+use campanile_core::primitives::format::Since;
 
 use super::Service;
 use super::write::{Caller, WriteError};
@@ -65,9 +65,7 @@ impl Service {
                     format!("the limits of {namespace} were changed; read them and repeat the change");
                 return PlanOutcome::Refuse(Problem::new(Code::VersionConflict, detail));
             }
-            let seen = Since(
-                (condition != Precondition::None && machine.has(Gate::StrictLimits)).then_some(current),
-            );
+            let seen = Since((condition != Precondition::None).then_some(current));
             let command = SetLimits {
                 namespace: namespace.clone(),
                 limits,

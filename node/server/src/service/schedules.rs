@@ -142,10 +142,9 @@ impl Service {
             }
             let current = machine.named(&name).ok_or_else(|| schedule_not_found(&name))?;
             let (old, change, schedule_name) = (current.clone(), change.clone(), name.clone());
-            let format = machine.format_level();
             let definition = self
                 .run_blocking_for_write(move |_| {
-                    parse_definition::read(&merge(&old, &change), &schedule_name, format)
+                    parse_definition::read(&merge(&old, &change), &schedule_name)
                 })
                 .await?;
             let expected = match condition {
@@ -371,7 +370,7 @@ pub(super) fn expect_fired(reply: &Reply) -> Result<DecidedFiring, WriteError> {
         Reply::Fired(firing) => Ok(*firing),
         Reply::Overlapped => Err(Problem::new(
             Code::Overlap,
-            "another run is active and the overlap policy is \"skip\"; send {\"overlap\": \"allow\"} to run both",
+            "another run is active, and the overlap policy lets no further one wait; try again later, or send {\"overlap\": \"allow\"} to run both",
         )
         .into()),
         other => Err(unexpected(other)),

@@ -172,16 +172,17 @@ async fn hang(cluster: &TestCluster, receiver: &Receiver) {
 
 #[tokio::test(start_paused = true)]
 async fn a_namespace_whose_requests_hang_leaves_places_of_the_host_and_of_the_node() {
-    for (in_flight, per_host) in [(256, 18), (18, 256)] {
+    // Under the limit of the node, one schedule takes the whole quota, and the other one may start its first request.
+    for (in_flight, per_host, hanging) in [(256, 18, 16), (18, 256, 17)] {
         let cluster = TestCluster::with_limits(DispatchLimits { in_flight, per_host });
         let receiver = Receiver::holding("/slow", ok).await;
         hang(&cluster, &receiver).await;
-        receiver.wait_for(16).await;
+        receiver.wait_for(hanging).await;
         cluster.put("a/quick", &on_demand(&format!("{}/quick", receiver.url))).await;
         for _ in 0..10 {
             cluster.trigger("a/quick").await;
         }
-        let requests = receiver.wait_for(26).await;
+        let requests = receiver.wait_for(hanging + 10).await;
         assert_eq!(requests.iter().filter(|request| request.path == "/quick").count(), 10);
         receiver.release(1_000);
         cluster.settled(90).await;

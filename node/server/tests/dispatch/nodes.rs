@@ -121,6 +121,21 @@ async fn the_attempt_of_a_lost_node_ends_early_only_if_a_retry_may_run_beside_it
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_run_of_a_lost_node_keeps_its_job_unless_its_request_has_just_begun() {
+    for (age, ends_early) in [(4, true), (6, false)] {
+        let (mut cluster, _receiver) = with_request_in_flight(|policy| policy.overlap = Overlap::AUTO).await;
+        sleep(Duration::from_secs(age)).await;
+        let lost = cluster.members.pop().unwrap();
+        lost.node.disconnect();
+        sleep(Duration::from_secs(20)).await;
+        let has_ended = cluster.log.events().iter().any(|event| matches!(event, Event::AttemptEnded { .. }));
+        assert_eq!(has_ended, ends_early, "after {age} s");
+        lost.kill().await;
+        cluster.close().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_node_that_restarts_unnoticed_retries_its_own_requests() {
     let (mut cluster, receiver) = with_request_in_flight(|_| {}).await;
     let restarted = cluster.members.pop().unwrap().restart().await;

@@ -257,7 +257,6 @@ impl Member {
             metrics,
             cluster: quorum,
             lease_commands: intake,
-            contacts: Default::default(),
             backups: Default::default(),
         };
         let stop = Shutdown::default();

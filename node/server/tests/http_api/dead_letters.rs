@@ -155,7 +155,9 @@ async fn reruns_start_with_the_oldest_dead_letters_and_remove_them_from_the_list
         (&json!(1), &json!("rerun"), &before[4]["scheduled_at"])
     );
     // A firing that fails again is a dead letter again. One rerun of a scheduled time covers all its runs.
-    leader.log.work(AttemptResult::Failed);
+    for _ in &rerun {
+        leader.log.work(AttemptResult::Failed);
+    }
     let again = leader.post("/v1/dead_letters/rerun", &json!({"all": true})).await;
     assert_eq!(
         (again.body["rerun"].as_array().unwrap().len(), &again.body["remaining"]),

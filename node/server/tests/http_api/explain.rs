@@ -232,7 +232,7 @@ async fn triggers_and_reruns_are_named_as_the_reason_for_a_run() {
         "a/b",
         &minute(1),
         "fired",
-        &["It was run again 1 time; the last of them (frg_", ") is queued."],
+        &["It was run again 1 time; the last of them (frg_", ") is waiting."],
     )
     .await;
     assert_eq!(explanation["firings"].as_array().unwrap().len(), 2);

@@ -178,7 +178,11 @@ async fn the_ledger_lists_its_rows_in_log_order() {
 #[tokio::test]
 async fn firings_are_listed_by_their_worker_or_its_host() {
     let api = Api::leader();
-    api.put("/v1/schedules/a/job", &json!({"specs": [], "target": {"queue": {"name": "q"}}})).await;
+    api.put(
+        "/v1/schedules/a/job",
+        &json!({"specs": [], "overlap": "allow", "target": {"queue": {"name": "q"}}}),
+    )
+    .await;
     for worker in ["web-1/42", "web-1/43", "web-10"] {
         api.next_minute();
         api.post("/v1/schedules/a/job/trigger", &json!({})).await;

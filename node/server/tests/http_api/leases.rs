@@ -725,8 +725,8 @@ async fn each_timer_of_a_batch_can_have_its_own_trace_and_keeps_its_payload() {
 
 #[tokio::test]
 async fn an_invalid_context_fails_no_request() {
-    let api = cluster().await;
     for request in requests() {
+        let api = cluster().await;
         assert_generated(&leases_after(&api, request, "00-no").await[0]);
     }
 }

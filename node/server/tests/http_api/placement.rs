@@ -416,7 +416,11 @@ async fn a_worker_leaves_the_last_slot_to_a_webhook_with_a_higher_priority_for_h
     api.put("/v1/queues/q", &json!({"max_in_flight": 3})).await;
     let webhook = json!({"webhook": {"url": "https://partner.example/", "queue": "q", "priority": 1}});
     for (name, target, runs) in [("hook", webhook, 1), ("job", json!({"queue": {"name": "q"}}), 9)] {
-        api.put(&format!("/v1/schedules/a/{name}"), &json!({"specs": [], "target": target})).await;
+        api.put(
+            &format!("/v1/schedules/a/{name}"),
+            &json!({"specs": [], "overlap": "allow", "target": target}),
+        )
+        .await;
         for _ in 0..runs {
             api.advance(Span::from_millis(1));
             api.post(&format!("/v1/schedules/a/{name}/trigger"), &json!({})).await;

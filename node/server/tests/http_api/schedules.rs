@@ -337,8 +337,12 @@ async fn a_step_can_begin_at_one_value() {
 
 #[tokio::test]
 async fn a_field_of_a_newer_format_version_is_refused_by_every_node() {
-    let leader = Api::at_version(4);
-    leader.put("/v1/schedules/a/b", &minutely()).await;
+    let (leader, mut schedule) = (Api::at_version(4), minutely());
+    // The defaults need a newer version too.
+    schedule["overlap"] = json!("allow");
+    schedule["catch_up"] = json!({"window": "1m"});
+    schedule["retry"] = json!({"max_attempts": 5});
+    assert_eq!(leader.put("/v1/schedules/a/b", &schedule).await.status, 201);
     let committed = leader.log.committed();
     for api in [&leader, &Api::follower_of(&leader)] {
         let refused = api.post("/v1/schedules/a/b/pause", &json!({"replace": true})).await;

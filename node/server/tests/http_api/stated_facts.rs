@@ -21,7 +21,11 @@ async fn a_queue_says_what_holds_its_firings_back() {
     ];
     api.put("/v1/queues/slow", &json!({"rate": {"count": 1, "per": "1h"}})).await;
     for (name, target) in targets {
-        api.put(&format!("/v1/schedules/a/{name}"), &json!({"specs": [], "target": target})).await;
+        api.put(
+            &format!("/v1/schedules/a/{name}"),
+            &json!({"specs": [], "overlap": "allow", "target": target}),
+        )
+        .await;
         for _ in 0..2 {
             api.advance(Span::from_secs(1));
             api.post(&format!("/v1/schedules/a/{name}/trigger"), &json!({})).await;

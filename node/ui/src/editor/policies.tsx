@@ -12,7 +12,7 @@ import { EMPTY_TARGETS, TARGET_FIELDS } from "./targets";
 const DEFAULT = "Default";
 const OVERLAPS = {
   "": DEFAULT,
-  auto: "Scheduled runs wait, others start",
+  auto: "Runs wait, timers start",
   allow: "Run both",
   skip: "Skip the new run",
   queue_one: "Queue one run",
@@ -107,7 +107,7 @@ export function Concurrency() {
           at="/overlap"
           label="If the previous run is still active"
           options={OVERLAPS}
-          hint="By default, the next scheduled run waits, except for pings and jobs on every worker."
+          hint="By default, the next run waits, except for pings and jobs on every worker."
         />
         <Integer at="/queue_limit" label="Maximum queued runs" placeholder={DEFAULT} />
       </Row>

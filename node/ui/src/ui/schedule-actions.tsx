@@ -111,8 +111,9 @@ function Run({ schedule, onClose }: ActionProps) {
     const isSame = JSON.stringify(payload) === JSON.stringify(schedule.payload);
     const body = { payload: isSame ? undefined : payload, overlap: both ? "allow" : undefined };
     try {
-      const { id } = await send<Api["Firing"]>("POST", `${pathOf(schedule)}/trigger`, { body });
-      toast(ping ? `Waiting for a ping from ${name}` : `Started ${name}`, "info", firingHref(id));
+      const { id, state, reason } = await send<Api["Firing"]>("POST", `${pathOf(schedule)}/trigger`, { body });
+      const started = state === "waiting" && reason ? `The run of ${name} ${reason.replace(/^it /, "")}` : `Started ${name}`;
+      toast(ping ? `Waiting for a ping from ${name}` : started, "info", firingHref(id));
     } catch (error) {
       if (!isOverlap(error)) throw error;
       setOverlap(true);

@@ -197,6 +197,7 @@ pub(crate) fn commands() -> Vec<Command> {
             request: plain(),
         }),
         Operation::Rerun(Rerun {
+            follows_item: Default::default(),
             firing: FiringId { run: RerunNumber(1), ..firing() },
             kind: FiringKind::Rerun,
             refired: 2,

@@ -26,6 +26,7 @@ pub(crate) fn rows() -> Vec<EventRow> {
             ledger: Some(end()),
         },
         Event::Fired {
+            follows_item: Default::default(),
             firing: firing(),
             revision: Revision(1),
             kind: FiringKind::Backfill(id),
@@ -33,6 +34,7 @@ pub(crate) fn rows() -> Vec<EventRow> {
             timer: Since::default(),
         },
         Event::Fired {
+            follows_item: Default::default(),
             firing: firing(),
             revision: Revision(1),
             kind: FiringKind::FollowUp(firing()),
@@ -40,6 +42,7 @@ pub(crate) fn rows() -> Vec<EventRow> {
             timer: Since::default(),
         },
         Event::Fired {
+            follows_item: Default::default(),
             firing: firing(),
             revision: Revision(1),
             kind: FiringKind::Notification(firing()),

@@ -15,7 +15,10 @@ use super::values::{UID, at, calendar, end, name, plain, report};
 /// Returns a machine with a schedule, a waiting firing, and a failed firing with a pending follow-up and a dead letter.
 /// It also has a calendar, a paused queue, a replaced secret, a replaced token, a tzdb version and a cached reply.
 pub(crate) fn machine(version: FormatVersion) -> Machine {
-    if version.0 >= 11 {
+    if version.0 >= 12 {
+        return super::version_12::upgrade(machine(FormatVersion(11)));
+    }
+    if version.0 == 11 {
         return super::version_11::upgrade(machine(FormatVersion(10)));
     }
     if version.0 == 10 {

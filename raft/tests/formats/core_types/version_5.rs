@@ -155,6 +155,7 @@ fn definition() -> Arc<Definition> {
 pub(super) fn rows() -> Vec<EventRow> {
     let payload = Since(Some("42".into()));
     let fired = Event::Fired {
+        follows_item: Default::default(),
         firing: firing(),
         revision: Revision(1),
         kind: FiringKind::Timer(Needs),

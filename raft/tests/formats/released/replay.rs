@@ -3,7 +3,7 @@
 //! Each release wrote its `logs.txt.gz` and `hashes.txt`: its transcripts, runs of its model test, and commands at the
 //! limits of a definition. Versions from 5 on also have random requests, and those from 8 on repeat some logs of version 7
 //! under their own rules. A line of a log is its name and one command in hexadecimal. A log begins at the version of its
-//! first command. The logs of version 10 whose names end in `-at-N` reach gates that no older log does.
+//! first command. The logs of versions 10 and 11 whose names end in `-at-N` reach gates that no older log does.
 
 use std::collections::{BTreeMap, HashSet};
 use std::fs::File;
@@ -149,7 +149,16 @@ fn the_hash_of_a_state_depends_only_on_its_log() {
     });
     assert_eq!(
         sums,
-        [3_619_832_410, 4_141_881_242, 1_365_119_070, 512_178_679, 3_286_915_207, 1_717_378_106, 282_875_369],
+        [
+            3_619_832_410,
+            4_141_881_242,
+            1_365_119_070,
+            512_178_679,
+            3_286_915_207,
+            1_717_378_106,
+            282_875_369,
+            3_868_970_512
+        ],
         "the hash of a released version has changed"
     );
 }

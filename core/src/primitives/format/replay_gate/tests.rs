@@ -58,9 +58,10 @@ fn differs(log: &Log, gate: ReplayGate) -> bool {
         let snapshot = MachineSnapshot::from_machine(machine);
         FormatVersion::NEWEST.scope(|| codec::encode(Kind::Snapshot, 0, &snapshot)).unwrap().unwrap()
     };
-    // This limit is 100,000 firings, which is more than a frozen log can have.
+    // These limits are thousands of firings, which is more than a frozen log can have.
     let capacities = match gate {
         ReplayGate::QueueLimitPerNamespace => Capacities { queued: 1, ..Capacities::default() },
+        ReplayGate::RetriesLeaveRoom => Capacities { unfinished: 1, ..Capacities::default() },
         _ => Capacities::default(),
     };
     let start = || Machine::at_version(log.first_version).with_capacities(capacities);

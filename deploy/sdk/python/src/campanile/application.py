@@ -152,7 +152,7 @@ class Campanile:
             payload: any JSON, up to 64 KiB. The function gets it as `job.payload`. UUIDs, datetimes, dataclasses and
                 Pydantic models are converted to JSON.
             overlap: what happens at a scheduled time while another run of the job is active. With the default,
-                `auto`, the new run waits. Timers and triggers start immediately.
+                `auto`, the new run waits. Timers, and triggers with a payload, start immediately.
             retry: the attempts after errors. The default is 20 attempts in about an hour, until the next run is due.
             deadline: the limit for a run with all its attempts.
             catch_up: what happens to scheduled times that were missed in an outage. By default the latest one runs.

@@ -2,7 +2,6 @@
 #![allow(clippy::unwrap_used)]
 
 use campanile_core::model::definition::ScheduleName;
-use campanile_core::primitives::format::FormatVersion;
 use serde_json::{Value, json};
 
 use crate::definition::ScheduleDefinition;
@@ -15,13 +14,9 @@ fn name() -> ScheduleName {
 }
 
 /// Returns the response for a definition.
-fn stored_at(format: FormatVersion, definition: &Value) -> Value {
-    let read = parse_definition::read(&JsonBody::from_value(definition.clone()), &name(), format);
-    json!(ScheduleDefinition::from(&read.unwrap_or_else(|problem| panic!("{definition}: {problem:?}"))))
-}
-
 fn stored(definition: &Value) -> Value {
-    stored_at(FormatVersion::NEWEST, definition)
+    let read = parse_definition::read(&JsonBody::from_value(definition.clone()), &name());
+    json!(ScheduleDefinition::from(&read.unwrap_or_else(|problem| panic!("{definition}: {problem:?}"))))
 }
 
 /// Returns a nightly job with a kind of target and further fields.
@@ -94,22 +89,26 @@ fn each_combination_has_the_policies_of_the_manual() {
 
 #[test]
 fn a_response_that_is_written_back_or_patched_changes_nothing() {
-    for format in [FormatVersion::PREVIOUS, FormatVersion::NEWEST] {
-        for (definition, _) in combinations() {
-            let response = stored_at(format, &definition);
-            assert_eq!(stored(&response), response, "{definition} at {format}");
-            let mut prepared = response.clone();
-            edit::prepare(&mut prepared, &name(), false);
-            assert_eq!(stored_at(format, &prepared), response, "{definition} at {format}");
-        }
+    for (definition, _) in combinations() {
+        let response = stored(&definition);
+        assert_eq!(stored(&response), response, "{definition}");
+        let mut prepared = response.clone();
+        edit::prepare(&mut prepared, &name(), false);
+        assert_eq!(stored(&prepared), response, "{definition}");
     }
 }
 
 #[test]
-fn a_cluster_keeps_the_previous_defaults_until_all_nodes_are_upgraded() {
-    let old = stored_at(FormatVersion::PREVIOUS, &job("webhook", &json!({})));
+fn a_schedule_with_the_defaults_of_an_earlier_release_keeps_them_until_they_are_reset() {
+    let policies = json!({
+        "overlap": "allow", "catch_up": {"window": "1m"}, "retry": {"max_attempts": 5},
+        "target": {"webhook": {"timeout": "30s"}},
+    });
+    let old = stored(&job("webhook", &policies));
     assert_eq!(summary(&old), "allow all 1m - at_least_once 5 - -");
-    assert_eq!(old["target"]["webhook"]["timeout"], "30s");
+    let mut prepared = old.clone();
+    edit::prepare(&mut prepared, &name(), false);
+    assert_eq!(stored(&prepared), old);
     let mut reset = old;
     edit::reset_policies(&mut reset);
     assert_eq!(stored(&reset), stored(&job("webhook", &json!({}))));

@@ -9,7 +9,7 @@ use campanile_core::model::definition::{
     Action, AfterCompletion, CatchUp, CatchUpMode, Command, Deadline, DeliverTo, Delivery, Jitter, Overlap,
     Policy, QueueTarget, RetryOn, RetryPolicy, Target, Webhook, WorkerSelection,
 };
-use campanile_core::primitives::format::{FormatVersion, Since};
+use campanile_core::primitives::format::Since;
 use campanile_core::primitives::time::Span;
 use campanile_core::recurrence::cron::{DayMatch, DstGap, DstOverlap};
 use campanile_core::recurrence::spec::{CronSpec, Exclusion, RRuleSpec, Window};
@@ -249,7 +249,7 @@ proptest! {
     fn a_definition_is_read_back_from_its_own_json(definition in definition()) {
         prop_assume!(definition.check().is_ok());
         let text = serde_json::to_string_pretty(&DefinitionJson::from(&definition)).unwrap();
-        prop_assert_eq!(read(&JsonBody::parse(text.as_bytes()).unwrap(), &name(), FormatVersion::NEWEST), Ok(definition));
+        prop_assert_eq!(read(&JsonBody::parse(text.as_bytes()).unwrap(), &name()), Ok(definition));
     }
 
     #[test]
@@ -272,7 +272,7 @@ fn the_schema_lists_the_fields_that_are_read() {
 
     let (nothing, errors) = (JsonBody::from_value(json!({})), ValidationErrors::default());
     let mut fields = Json::new(&nothing, "", &errors).fields().unwrap();
-    read_fields(&mut fields, &name(), FormatVersion::NEWEST);
+    read_fields(&mut fields, &name());
     let unlisted = ["automatic_backfill"].into_iter().chain(READ_ONLY).collect();
     let known: BTreeSet<&str> = fields.known().iter().copied().collect();
     assert_eq!(known.difference(&unlisted).copied().collect::<BTreeSet<_>>(), listed);
@@ -282,7 +282,7 @@ fn the_schema_lists_the_fields_that_are_read() {
 #[test]
 fn automatic_backfill_means_catch_up_all_without_a_window() {
     let text = br#"{"specs": [{"every": "1m"}], "target": {"webhook": {"url": "http://a"}}, "automatic_backfill": true}"#;
-    let definition = read(&JsonBody::parse(text).unwrap(), &name(), FormatVersion::NEWEST).unwrap();
+    let definition = read(&JsonBody::parse(text).unwrap(), &name()).unwrap();
     assert_eq!(definition.policy.catch_up, CatchUp::new(CatchUpMode::All, None));
 }
 
@@ -290,7 +290,7 @@ fn automatic_backfill_means_catch_up_all_without_a_window() {
 fn read_with(more: &Value) -> Result<Definition, Problem> {
     let mut body = json!({"specs": [{"every": "1m"}], "target": {"webhook": {"url": "http://a"}}});
     more.as_object().unwrap().iter().for_each(|(field, value)| body[field] = value.clone());
-    read(&JsonBody::from_value(body), &name(), FormatVersion::NEWEST)
+    read(&JsonBody::from_value(body), &name())
 }
 
 #[test]

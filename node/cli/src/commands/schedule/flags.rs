@@ -266,7 +266,7 @@ struct PolicyArgs {
     #[arg(long, value_name = "DURATION", value_parser = jitter)]
     jitter: Option<String>,
     /// What to do if the previous run is still active (concurrency policy) [default: auto, with which the next
-    /// scheduled run waits]
+    /// run waits]
     #[arg(long, value_name = "MODE", value_parser = Overlap::NAMES)]
     overlap: Option<String>,
     /// Apply --overlap across all schedules that have this key

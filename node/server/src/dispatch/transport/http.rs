@@ -274,6 +274,7 @@ fn transport_error(error: &legacy::Error) -> TransportError {
     if error.is_connect() {
         TransportError::new(RequestFailure::NotConnected, format!("cannot connect: {why}"))
     } else {
-        TransportError::new(failure_of(error), why)
+        let is_http1 = error.connect_info().is_some_and(|connection| !connection.is_negotiated_h2());
+        TransportError::new(failure_of(error, is_http1), why)
     }
 }

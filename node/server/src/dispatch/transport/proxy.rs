@@ -33,9 +33,12 @@ impl ProxyClient {
     }
 
     pub(super) async fn send(&self, request: Request<Bytes>) -> Result<Response<Body>, TransportError> {
+        // Inside a tunnel, the protocol is negotiated with the receiver.
+        let is_http1 = request.uri().scheme_str() == Some("http");
         let sent = async { self.0.execute(request.try_into()?).await };
         sent.await.map(Response::from).map_err(|error| {
-            let failure = if error.is_connect() { RequestFailure::NotConnected } else { failure_of(&error) };
+            let failure =
+                if error.is_connect() { RequestFailure::NotConnected } else { failure_of(&error, is_http1) };
             let cause = certificate_problem(&error)
                 .unwrap_or_else(|| anyhow::Error::new(error.without_url()).root_cause().to_string());
             TransportError::new(failure, format!("no response through the proxy: {cause}"))

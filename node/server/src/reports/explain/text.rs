@@ -466,7 +466,9 @@ fn refusals(firing: &Firing) -> Option<String> {
 /// Names the workers that have given back a lease.
 fn requeues(firing: &Firing) -> Option<String> {
     let workers = holders(firing, |attempt| attempt.requeued)?;
-    Some(format!("A lease did not reach {workers} in time and was given back, which is no attempt."))
+    Some(format!(
+        "A lease did not reach {workers} in time, or found an earlier run there. It was given back, which is no attempt."
+    ))
 }
 
 fn holders(firing: &Firing, is_wanted: impl Fn(&Attempt) -> bool) -> Option<String> {

@@ -23,7 +23,6 @@ use campanile_core::primitives::format::Since;
 use campanile_core::primitives::id::{FencingToken, MAX_LEASES_PER_ENTRY, SessionId};
 
 use super::Leases;
-use crate::cluster::contact::LivenessSignal;
 use crate::history::NamespaceFilter;
 use crate::service::firing_commands::{RerunOptions, is_firing_specific};
 use crate::service::lease_lookup::leased;
@@ -35,7 +34,6 @@ impl Leases {
     ///
     /// Fails with `no_quorum` if this node is cut off, so that the worker asks another one.
     pub async fn of_session(&self, session: SessionId) -> Result<SessionLeases, Problem> {
-        self.workers.contacts.record(LivenessSignal::Session(session));
         let consistency = match self.replica.cluster.has_lost_quorum() {
             true => Consistency::Linearizable,
             false => Consistency::Stale,
@@ -62,7 +60,7 @@ impl Service {
         lease: LeaseId,
     ) -> Result<SettleResponse, WriteError> {
         let (result, sent_at) = (AttemptResult::NotSent, self.now());
-        let error = "the job did not start, because its lease did not reach the worker in time";
+        let error = "the job did not start, because its lease did not reach the worker in time, or an earlier run was still there";
         let report =
             AttemptReport { never_arrived: Since(true), ..AttemptReport::new(result, sent_at, error) };
         let late = SettleAttempt::new(lease.firing, lease.attempt, report);
@@ -86,13 +84,7 @@ impl Service {
         let Some(schedule) = machine.schedule(lease.firing.uid) else { return Ok(false) };
         // It was admitted before, so it is not skipped now. Nor does it replace a newer run.
         let overlap = match schedule.definition.policy.overlap {
-            Overlap::Allow => None,
-            // Timers and triggers run together, so a busy task may never be idle.
-            Overlap::Auto(_)
-                if schedule.definition.specs.is_empty() || machine.timers_of(schedule.uid).is_some() =>
-            {
-                None
-            }
+            Overlap::Allow | Overlap::Auto(_) => None,
             _ => Some(Overlap::QueueAll),
         };
         let options = RerunOptions {

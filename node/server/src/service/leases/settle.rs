@@ -32,14 +32,12 @@ use futures_util::future::try_join_all;
 use tokio::time::{Instant, sleep};
 
 use super::{Leases, command_for_log, finalizing, shown_deadline, with_slack};
-use crate::cluster::contact::LivenessSignal;
 use crate::history::AttemptHistory;
 use crate::lease_commands::split_reports;
 use crate::service::Consistency;
 use crate::service::lease_lookup::{lease_lost, leased};
 use crate::service::workers::WorkerOptions;
 use crate::service::write::{Caller, WriteError, rejection_error};
-use campanile_core::primitives::format::Gate;
 
 /// A report that comes within this time after the work marks its end. The start that a worker reports is not more exact.
 const REPORT_LATENCY: Span = Span::from_secs(1);
@@ -65,7 +63,6 @@ impl Leases {
         sequence: Option<u32>,
         is_starting: bool,
     ) -> Result<HeartbeatResponse, WriteError> {
-        self.workers.contacts.record(LivenessSignal::Attempt(lease.firing, lease.attempt));
         let firing = leased(&self.replica, lease).await?;
         let continues_until = || self.replica.cluster.state().continues_until(lease.firing, lease.attempt);
         let Some(ends_by) = firing.as_ref().map(|firing| firing.deadline()).or_else(continues_until) else {
@@ -183,8 +180,7 @@ impl Leases {
             None => (request.error, request.output),
         };
         let (error, output) = (tail(&error), self.outputs.store_reported(lease, output).await.into());
-        let has_delay = firing.as_ref().is_some_and(|firing| firing.definition.fixed_delay().is_some())
-            && self.replica.cluster.state().has(Gate::DelayFromActualEnd);
+        let has_delay = firing.as_ref().is_some_and(|firing| firing.definition.fixed_delay().is_some());
         let ended_at = duration.map(|it| sent_at + it.0 + REPORT_LATENCY).filter(|at| has_delay && *at < now);
         let alternative = match firing.filter(|firing| is_refused || may_be_retried(firing, outcome)) {
             Some(firing) => self.workers.alternative(&firing, is_refused).await,

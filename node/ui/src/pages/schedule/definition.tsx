@@ -19,7 +19,7 @@ import { WithTimes } from "./explain";
 type Schedule = Api["Schedule"];
 
 const OVERLAPS: Record<string, string> = {
-  auto: "A scheduled run waits for the previous one",
+  auto: "A run waits for the previous one",
   allow: "Both run at the same time",
   skip: "The new run is skipped",
   queue_one: "One run is queued, and further runs are skipped",

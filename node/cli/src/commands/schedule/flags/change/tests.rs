@@ -17,7 +17,6 @@ use super::apply;
 use crate::commands::changes::describe;
 use crate::commands::schedule::edit::EditArgs;
 use crate::connection::without_nulls;
-use campanile_core::primitives::format::FormatVersion;
 
 /// Each row has a flag, the fields that it changes, and a field that the schedule must have if that is not the first of
 /// them. `@` is the target, and `+` is a space within a value.
@@ -134,9 +133,7 @@ fn definitions() -> Vec<(&'static str, Value)> {
 /// Returns a definition as a node responds with it.
 fn stored(request: Value) -> Value {
     let name = ScheduleName::new("default", "a").unwrap();
-    let definition =
-        parse_definition::read(&JsonBody::from_value(without_nulls(request)), &name, FormatVersion::NEWEST)
-            .unwrap();
+    let definition = parse_definition::read(&JsonBody::from_value(without_nulls(request)), &name).unwrap();
     without_nulls(json!(ScheduleDefinition::from(&definition)))
 }
 
