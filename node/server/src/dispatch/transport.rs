@@ -164,16 +164,22 @@ pub(crate) fn trust_store(
     }
 }
 
-/// Returns the kind of an error after the connect.
-fn failure_of(error: &(dyn Error + 'static), is_http1: bool) -> RequestFailure {
+/// Returns how many idle connections a client keeps for a host. With none, it shares no connection either.
+const fn max_idle(idle_limit: Duration) -> usize {
+    if idle_limit.is_zero() { 0 } else { usize::MAX }
+}
+
+/// Returns the kind of an error after the connect. `can_cancel` is false for a request of HTTP/2 without a body.
+fn failure_of(error: &(dyn Error + 'static), can_cancel: bool) -> RequestFailure {
     let is_unprocessed = |cause: &(dyn Error + 'static)| {
         // RFC 9113 §8.7. Only the streams after the last one that a GOAWAY names get it as their error, unless it reports a fault.
         let is_refused = cause.downcast_ref::<h2::Error>().is_some_and(|error| {
             let reason = if error.is_go_away() { h2::Reason::NO_ERROR } else { h2::Reason::REFUSED_STREAM };
             error.is_remote() && error.reason() == Some(reason)
         });
-        // With HTTP/1, hyper has not begun to write such a request. With HTTP/2, it may be queued, and its headers still go out.
-        is_refused || is_http1 && cause.downcast_ref::<hyper::Error>().is_some_and(hyper::Error::is_canceled)
+        // With HTTP/1, hyper has not begun to write such a request. With HTTP/2, its headers may still go out, but no body.
+        is_refused
+            || can_cancel && cause.downcast_ref::<hyper::Error>().is_some_and(hyper::Error::is_canceled)
     };
     if anyhow::Chain::new(error).any(is_unprocessed) {
         RequestFailure::Unprocessed

@@ -32,12 +32,12 @@ use tower::util::BoxCloneSyncService;
 use tower::{BoxError, ServiceExt};
 use url::Url;
 
-use super::failure_of;
 use super::proxy::ProxyClient;
 use super::{
     ClientBuildError, OutgoingRequest, TransportError, WebhookResponse, WebhookTransport,
     certificate_problem, tls_config,
 };
+use super::{failure_of, max_idle};
 use crate::dispatch::response_verdict::RequestFailure;
 use crate::egress::{ClientKind, EgressDenied, EgressPolicy, FilteringResolver, ResolveError};
 use crate::platform;
@@ -72,6 +72,9 @@ pub struct HttpTransport {
     egress: Arc<EgressPolicy>,
     for_repeatable: Clients,
     for_unrepeatable: Clients,
+    /// For unrepeatable requests whose headers are all that they have. If such a request waits for a stream of HTTP/2 while its
+    /// connection closes, nobody can tell whether it was sent.
+    unshared: Clients,
 }
 
 /// A client for each route.
@@ -106,16 +109,21 @@ impl HttpTransport {
             })
         };
         let (for_repeatable, for_unrepeatable) = (clients(IDLE_LIMIT)?, clients(BURST_IDLE_LIMIT)?);
-        Ok((Self { egress, for_repeatable, for_unrepeatable }, warning))
+        let unshared = clients(Duration::ZERO)?;
+        Ok((Self { egress, for_repeatable, for_unrepeatable, unshared }, warning))
     }
 
     /// Checks a URL, and returns the way to it. It is checked each time, because a client does not use its resolver for
     /// IP addresses. The check may resolve names.
     async fn route(
         &self,
-        OutgoingRequest { url, is_repeatable, .. }: &OutgoingRequest,
+        OutgoingRequest { url, body, is_repeatable, .. }: &OutgoingRequest,
     ) -> Result<Route<'_>, TransportError> {
-        let clients = if *is_repeatable { &self.for_repeatable } else { &self.for_unrepeatable };
+        let clients = match is_repeatable {
+            true => &self.for_repeatable,
+            false if body.is_empty() && url.scheme() == "https" => &self.unshared,
+            false => &self.for_unrepeatable,
+        };
         let denied =
             |denied: EgressDenied| TransportError::new(RequestFailure::InvalidRequest, denied.to_string());
         let kind = self.egress.check_request(url).await.map_err(denied)?;
@@ -145,8 +153,9 @@ impl Route<'_> {
     ) -> Result<WebhookResponse, TransportError> {
         Ok(match self {
             Self::Direct(client) => {
+                let has_body = !request.body().is_empty();
                 let response = client.request(request.map(Full::new)).await;
-                webhook_response(response.map_err(|error| transport_error(&error))?, deadline)
+                webhook_response(response.map_err(|error| transport_error(&error, has_body))?, deadline)
             }
             Self::Proxy(proxy) => webhook_response(Box::pin(proxy.send(request)).await?, deadline),
         })
@@ -198,6 +207,7 @@ fn client(egress: &Arc<EgressPolicy>, way: ClientKind, tls: ClientConfig, idle: 
     legacy::Client::builder(TokioExecutor::new())
         .pool_timer(TokioTimer::new())
         .pool_idle_timeout(idle)
+        .pool_max_idle_per_host(max_idle(idle))
         .build(Connector::new(limited))
 }
 
@@ -265,7 +275,7 @@ fn describe_methods(head: &hyper::http::response::Parts) -> Option<String> {
 }
 
 /// Converts an error of the client. For a denied host, the reason is only that of the egress policy.
-fn transport_error(error: &legacy::Error) -> TransportError {
+fn transport_error(error: &legacy::Error, has_body: bool) -> TransportError {
     if let Some(unresolved) = Chain::new(error).find_map(|cause| cause.downcast_ref::<ResolveError>()) {
         return TransportError::new(RequestFailure::NotConnected, unresolved.to_string());
     }
@@ -275,6 +285,6 @@ fn transport_error(error: &legacy::Error) -> TransportError {
         TransportError::new(RequestFailure::NotConnected, format!("cannot connect: {why}"))
     } else {
         let is_http1 = error.connect_info().is_some_and(|connection| !connection.is_negotiated_h2());
-        TransportError::new(failure_of(error, is_http1), why)
+        TransportError::new(failure_of(error, is_http1 || has_body), why)
     }
 }

@@ -23,8 +23,11 @@ impl ProxyClient {
         connect: Duration,
         idle: Duration,
     ) -> Result<Self, ClientBuildError> {
-        let builder =
-            Client::builder().tls_backend_preconfigured(tls).connect_timeout(connect).pool_idle_timeout(idle);
+        let builder = Client::builder()
+            .tls_backend_preconfigured(tls)
+            .connect_timeout(connect)
+            .pool_idle_timeout(idle)
+            .pool_max_idle_per_host(super::max_idle(idle));
         let builder = builder.redirect(redirect::Policy::none()).retry(retry::never());
         let client = Proxy::all(url).and_then(|proxy| builder.proxy(proxy).build());
         client
@@ -34,11 +37,14 @@ impl ProxyClient {
 
     pub(super) async fn send(&self, request: Request<Bytes>) -> Result<Response<Body>, TransportError> {
         // Inside a tunnel, the protocol is negotiated with the receiver.
-        let is_http1 = request.uri().scheme_str() == Some("http");
+        let can_cancel = request.uri().scheme_str() == Some("http") || !request.body().is_empty();
         let sent = async { self.0.execute(request.try_into()?).await };
         sent.await.map(Response::from).map_err(|error| {
-            let failure =
-                if error.is_connect() { RequestFailure::NotConnected } else { failure_of(&error, is_http1) };
+            let failure = if error.is_connect() {
+                RequestFailure::NotConnected
+            } else {
+                failure_of(&error, can_cancel)
+            };
             let cause = certificate_problem(&error)
                 .unwrap_or_else(|| anyhow::Error::new(error.without_url()).root_cause().to_string());
             TransportError::new(failure, format!("no response through the proxy: {cause}"))
