@@ -238,7 +238,7 @@ pub(super) struct TriggerArgs {
     /// Name of the schedule
     #[arg(value_name = "NAME", value_parser = name)]
     name: ScheduleName,
-    /// Payload to send instead of the schedule's own: JSON, or @FILE
+    /// Payload to send instead of the schedule's own: JSON, or @FILE. By default, such a run starts beside any other
     #[arg(long, value_name = "JSON")]
     payload: Option<String>,
     /// Overlap policy for this run, overriding that of the schedule

@@ -21,6 +21,8 @@ const LAST_REPORT: Duration = Duration::from_secs(10);
 /// Maximum time that a worker with `--detach` waits for the start of a command, so that it can still report a supervisor
 /// that fails to start.
 const LAST_START: Duration = Duration::from_secs(2);
+/// How much later than the cluster the worker can learn that a command has ended. Its supervisor reports by itself.
+const NEWS_DELAY: Duration = Duration::from_secs(1);
 /// How often a lease is passed to a new supervisor. A fork server that is killed loses the requests that wait for it, and
 /// the second try can reach it before its socket has closed.
 const START_TRIES: usize = 3;
@@ -43,7 +45,8 @@ enum SupervisorExit {
 impl Dispatcher {
     /// Runs the command of a lease. `entry` is the attempt in the worker's list of running attempts, which lets a retry
     /// of the same firing wait for it.
-    pub(super) async fn run(self: Arc<Self>, grant: Grant, entry: Entry) -> JobResult {
+    pub(super) async fn run(self: Arc<Self>, grant: Grant, mut entry: Entry) -> JobResult {
+        entry.recheck_rival(NEWS_DELAY).await;
         let (client, attempt) = (&self.spawner.client, Attempt::from(&*grant.leased));
         if attempt.attempt > 1 || entry.has_rival() {
             // Another worker process on this machine may have started the earlier attempt, which may still run. Find

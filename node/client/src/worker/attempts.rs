@@ -4,6 +4,9 @@
 //! whether it starts a job that it is still running.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
+
+use tokio::time::timeout;
 
 use super::Outcome;
 use super::report::Attempt;
@@ -136,6 +139,17 @@ impl Entry {
         self.rival.is_some()
     }
 
+    /// Forgets that run if its work turns out to have ended within this time. The news from another process can come later
+    /// than the lease that its report has caused.
+    pub async fn recheck_rival(&mut self, within: Duration) {
+        let Some(key) = self.rival else { return };
+        let has_ended =
+            |state: &State| state.open.get(&key).is_none_or(|it| it.occupies.is_none()).then_some(());
+        if timeout(within, self.attempts.0.wait_for(has_ended)).await.is_ok() {
+            self.rival = None;
+        }
+    }
+
     /// Waits until that run has been reported. Fails with its firing if it hangs.
     pub(super) async fn rival_ended(&self) -> Result<(), String> {
         let find = |state: &State| match self.rival.and_then(|key| state.open.get(&key)) {
@@ -231,6 +245,18 @@ mod tests {
         );
         first.set_outcome(&Outcome::succeeded());
         assert!(!attempts.enter(&exclusive("frg_5"), true).has_rival());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_run_whose_end_is_known_a_moment_later_is_no_rival() {
+        let (attempts, second) = (Attempts::default(), Duration::from_secs(1));
+        let first = attempts.enter(&exclusive("frg_1"), true);
+        let mut next = attempts.enter(&exclusive("frg_2"), true);
+        next.recheck_rival(second).await;
+        assert!(next.has_rival());
+        first.set_outcome(&Outcome::succeeded());
+        next.recheck_rival(second).await;
+        assert!(!next.has_rival());
     }
 
     #[tokio::test]
