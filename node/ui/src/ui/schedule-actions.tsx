@@ -112,7 +112,8 @@ function Run({ schedule, onClose }: ActionProps) {
     const body = { payload: isSame ? undefined : payload, overlap: both ? "allow" : undefined };
     try {
       const { id, state, reason } = await send<Api["Firing"]>("POST", `${pathOf(schedule)}/trigger`, { body });
-      const started = state === "waiting" && reason ? `The run of ${name} ${reason.replace(/^it /, "")}` : `Started ${name}`;
+      const started =
+        state === "waiting" && reason ? `The run of ${name} ${reason.replace(/^it /, "")}` : `Started ${name}`;
       toast(ping ? `Waiting for a ping from ${name}` : started, "info", firingHref(id));
     } catch (error) {
       if (!isOverlap(error)) throw error;
