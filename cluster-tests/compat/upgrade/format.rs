@@ -76,7 +76,9 @@ async fn rows(cluster: &Cluster, node: usize, at_least: usize) -> Vec<Row> {
 /// Returns the index of the one entry that has raised the version above that of the release.
 pub(crate) async fn raised_at(cluster: &Cluster) -> u64 {
     let mut raised = rows(cluster, 1, 1).await;
-    raised.retain(|row| row.json["type"] == "format_version_set" && row.json["level"] != OLD);
+    raised.retain(|row| {
+        row.json["type"] == "format_version_set" && row.json["level"].as_u64() > Some(OLD.into())
+    });
     let [row] = &raised[..] else { panic!("{raised:?}") };
     assert!(row.json["from"] == OLD && row.json["level"] == NEW, "{}", row.json);
     row.position.index

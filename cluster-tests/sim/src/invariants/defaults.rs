@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use campanile_core::machine::Machine;
-use campanile_core::model::attempt::{Holder, Lease};
+use campanile_core::model::attempt::{Holder, Lease, NODE_LEASE};
 use campanile_core::model::event::{BY_CATCH_UP, Event, SkipReason};
 use campanile_core::model::firing::Phase;
 use campanile_core::model::maintenance::MaintenanceKind;
@@ -121,6 +121,8 @@ pub(super) struct FailuresSkipNothing {
     full_at: Option<SimMillis>,
     /// When the worker that is killed and cut off has last held each job for longer than any work takes.
     abandoned_at: BTreeMap<ScheduleUid, SimMillis>,
+    /// When the lease of a node last ended without a report. Nothing was merged during it, so the backlog is from its faults.
+    expired_at: BTreeMap<ScheduleUid, SimMillis>,
 }
 
 impl FailuresSkipNothing {
@@ -156,6 +158,17 @@ impl Invariant for FailuresSkipNothing {
                 self.abandoned_at.insert(job.uid, step.seen);
             }
         }
+        for row in step.rows {
+            if let Event::AttemptEnded { firing, report: None, .. } = row.event
+                && step
+                    .before
+                    .firing(firing)
+                    .and_then(|it| it.lease())
+                    .is_some_and(|it| matches!(it.holder, Holder::Node(_)))
+            {
+                self.expired_at.insert(firing.uid, step.seen);
+            }
+        }
         if self.frozen_at.is_some_and(|at| step.seen <= at + AFTERMATH) {
             return;
         }
@@ -175,7 +188,14 @@ impl Invariant for FailuresSkipNothing {
             let can_keep_up = |job: &&Schedule| job.name.name() != plain::BUSY && !had_outage;
             if let Some(job) = plain_job(step.after, uid).filter(has_worker).filter(can_keep_up) {
                 let what = format!("entry {} has dropped {at:?} of {}", step.index, job.name);
-                self.record_drop(step.seen, row.at.since(at).as_millis(), what);
+                let waited = row.at.since(at).as_millis();
+                let since_lease = self
+                    .expired_at
+                    .get(&uid)
+                    .map(|at| step.seen - at)
+                    .filter(|ago| *ago <= waited + AFTERMATH);
+                let behind = since_lease.map_or(0, |ago| ago + NODE_LEASE.as_millis());
+                self.record_drop(step.seen, waited.max(behind), what);
             }
         }
     }

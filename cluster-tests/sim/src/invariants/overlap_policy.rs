@@ -8,7 +8,7 @@ use campanile_core::machine::Machine;
 use campanile_core::machine::command::Operation;
 use campanile_core::model::definition::{Definition, Overlap, Target};
 use campanile_core::model::event::{Event, SkipReason};
-use campanile_core::model::firing::{ConcurrencyGroup, Firing, FiringId, FiringKind, Phase};
+use campanile_core::model::firing::{ConcurrencyGroup, Firing, FiringId, FiringKind, Phase, Work};
 use campanile_core::model::schedule::Schedule;
 use campanile_core::primitives::id::ScheduleUid;
 
@@ -76,7 +76,8 @@ fn too_many_wait(step: &CommittedEntry<'_>, firing: &Firing) -> Option<String> {
     let policy = &firing.definition.policy;
     let max = match policy.overlap {
         Overlap::QueueOne => 1,
-        Overlap::QueueAll | Overlap::Auto(_) => policy.max_blocked() as usize,
+        Overlap::QueueAll => policy.max_blocked() as usize,
+        Overlap::Auto(_) => return too_many_in_line(step, firing),
         Overlap::Allow | Overlap::Skip | Overlap::Replace | Overlap::Terminate => return None,
     };
     let uid = firing.id.uid;
@@ -86,6 +87,26 @@ fn too_many_wait(step: &CommittedEntry<'_>, firing: &Firing) -> Option<String> {
     // A timer is never skipped, so any number of them can wait.
     let of_times = || step.after.due().blocked_in(&lane).filter(|id| !id.run.has_place()).count();
     let waiting = if may_be_too_many { of_times() } else { 0 };
+    (waiting > max).then(|| format!("{waiting} firings of {uid} wait, at most {max} may"))
+}
+
+/// With `auto`, only scheduled runs and requests of users are refused, and past runs have their own line. The other kinds wait
+/// and are never dropped, and a run that replaces others adds nothing.
+fn too_many_in_line(step: &CommittedEntry<'_>, new: &Firing) -> Option<String> {
+    let can_be_refused =
+        |it: &Firing| it.kind.is_scheduled() || matches!(it.kind, FiringKind::Manual | FiringKind::Rerun);
+    let (uid, max) = (new.id.uid, new.definition.policy.max_blocked() as usize);
+    let replaces =
+        step.rows.iter().any(|row| matches!(row.event, Event::Cancelled { firing, .. } if firing.uid == uid));
+    if !can_be_refused(new) || replaces || step.after.schedule(uid)?.held as usize <= max {
+        return None;
+    }
+    let is_ahead = |it: &Firing| {
+        it.phase == Phase::Blocked
+            && can_be_refused(it)
+            && (it.work() == Work::Past) == (new.work() == Work::Past)
+    };
+    let waiting = step.after.live_firings_of(uid).filter(|it| is_ahead(it)).count();
     (waiting > max).then(|| format!("{waiting} firings of {uid} wait, at most {max} may"))
 }
 

@@ -3,10 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use campanile_core::model::attempt::AttemptResult;
 use campanile_core::model::event::Event;
 use campanile_core::model::firing::FiringId;
 
-use super::settle_fencing::overtaken_successes;
 use super::{Bounds, Findings, Invariant};
 use crate::history::{CallResult, CommittedEntry, FinalState, SimMillis};
 
@@ -33,10 +33,6 @@ impl Invariant for SuccessIsFinal {
     }
 
     fn step(&mut self, step: &CommittedEntry<'_>, _: &mut Findings) {
-        for (id, attempt) in overtaken_successes(step) {
-            self.overtaken_by
-                .extend(step.before.firing(id).map(|firing| ((id, attempt.0), firing.attempt.0)));
-        }
         for row in step.rows {
             match &row.event {
                 Event::AttemptStarted { firing, lease } if lease.attempt.0 > 1 => {
@@ -44,6 +40,12 @@ impl Invariant for SuccessIsFinal {
                 }
                 Event::AttemptEnded { firing, attempt, report: Some(_), .. } => {
                     _ = self.reported.insert((*firing, attempt.0))
+                }
+                Event::ReportedLate { firing, attempt, report, .. }
+                    if report.result == AttemptResult::Succeeded && step.before.format_level().0 >= 12 =>
+                {
+                    let last = self.retries.range((*firing, attempt.0)..=(*firing, u32::MAX)).next_back();
+                    self.overtaken_by.extend(last.map(|((_, last), _)| ((*firing, attempt.0), *last)));
                 }
                 _ => {}
             }
