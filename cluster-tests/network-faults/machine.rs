@@ -10,7 +10,7 @@ use serde_json::json;
 use crate::lab::{Lab, WITHIN, wait, wait_until_millisecond};
 use crate::network::OWN;
 use crate::proxy::Route;
-use crate::workers::{AT_MOST_ONCE, EXCLUSIVE, PLAIN, Record, Workers, create_commands};
+use crate::workers::{AT_MOST_ONCE, EXCLUSIVE, PLAIN, Workers, create_commands};
 
 /// The node of the machine that fails. All workers use node 1, so their requests still wait there afterwards.
 const VICTIM: usize = 2;
@@ -61,7 +61,7 @@ pub(crate) async fn fail(failure: Failure, is_leader: bool) -> String {
     }
 
     let mut measured = Vec::new();
-    for job in EXCLUSIVE {
+    for job in EXCLUSIVE.into_iter().chain(PLAIN) {
         let continues =
             async || good.records(job).into_iter().find(|it| it.machine == "good" && it.at > failed_at);
         let first = wait_for(&format!("{job} to continue"), 2 * WITHIN, continues).await;
@@ -90,29 +90,10 @@ pub(crate) async fn fail(failure: Failure, is_leader: bool) -> String {
         assert!(latest <= 3.0, "{job} starts {latest} s late\n{}", good.logs());
         measured.push(format!("{job}={latest:.1}"));
     }
-    for job in PLAIN {
-        let latest = longest_delay(&good, job, silent_at, seconds.end);
-        assert!(latest <= 8.0, "{job} starts {latest} s late\n{}", good.logs());
-        measured.push(format!("{job}={latest:.1}"));
-    }
     if failure == Failure::Suspend {
         measured.push(format!("after-wake={:.1}", wake(&bad).await));
     }
     measured.join(" ")
-}
-
-/// Asserts that each run of a job after the one that has died with the machine has started once, up to a second. Returns the
-/// longest delay in seconds. Until the machine was silent, they waited for a run that was alive.
-fn longest_delay(workers: &Workers, job: &str, silent_at: i64, end: i64) -> f64 {
-    let (records, second_of) =
-        (workers.records(job), |it: &Record| it.attempt.0.scheduled_at.as_millis() / 1_000);
-    let lost = records.iter().filter(|it| it.machine == "bad").map(second_of).max().unwrap();
-    let delay_of = |second| match records.iter().filter(|it| second_of(it) == second).collect::<Vec<_>>()[..]
-    {
-        [run] => (run.at - silent_at.max(second * 1_000)) as f64 / 1e3,
-        ref runs => panic!("{job}, {} s after its lost run: {runs:?}\n{}", second - lost, workers.logs()),
-    };
-    (lost + 1..end).map(delay_of).fold(0.0, f64::max)
 }
 
 /// Continues the workers, still without a network. Returns for how many seconds their jobs run on.
