@@ -1,6 +1,6 @@
 //! Decides what becomes of a new firing: whether it is skipped, starts or waits, and which firings it replaces.
 //!
-//! [`admit`] changes nothing, and judges every limit as if the replaced firings were gone. So a firing that is skipped
+//! `admit` changes nothing, and judges every limit as if the replaced firings were gone. So a firing that is skipped
 //! cancels no other, and one that replaces another needs no quota.
 //!
 //! With `overlap: auto`:

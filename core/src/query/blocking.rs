@@ -9,7 +9,7 @@
 //!
 //! So a run that waits for a worker, a retry, its jitter or the end of a hold blocks no run that could start.
 //!
-//! The strict overlap rules wait for more: for every firing that is not blocked itself ([`is_busy`]).
+//! The strict overlap rules wait for more: for every firing that is not blocked itself (`is_busy`).
 
 use std::sync::Arc;
 
