@@ -263,8 +263,8 @@ fn a_stall_ends_no_waiting_firing(entry: &Entry<'_>) {
         };
         let replaces = |event: &Event| match event {
             Event::Fired { firing: new, .. } => new.uid == firing.uid || shares_key(new.uid),
-            // In format version 11, the newer one can then meet the quota of its namespace, with or without a stall.
-            Event::Skipped { uid, reason: SkipReason::NamespaceLimit(_), .. } => {
+            // In format version 11, the newer one can then meet its quota or its overlap rule, with or without a stall.
+            Event::Skipped { uid, reason: SkipReason::NamespaceLimit(_) | SkipReason::Overlap, .. } => {
                 *uid == firing.uid && !entry.has_format_12()
             }
             _ => false,

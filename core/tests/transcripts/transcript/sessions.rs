@@ -80,7 +80,8 @@ impl Sessions {
     }
 }
 
-/// A firing whose job has not started ends only if it was cancelled, is past its deadline, or is in doubt after a restore.
+/// A firing whose job has not started ends only if it was cancelled, is past its deadline, is in doubt after a restore, or an
+/// earlier attempt has succeeded.
 fn check_requeue(entry: &Entry<'_>, id: FiringId, outcome: AfterAttempt) {
     // A job that sends pings has no worker, and the API refuses a requeue of it.
     let Some(firing) = entry.before.firing(id).filter(|it| it.definition.target.ping().is_none()) else {
@@ -92,6 +93,7 @@ fn check_requeue(entry: &Entry<'_>, id: FiringId, outcome: AfterAttempt) {
             firing.cancel_requested_at.is_some() || entry.before.schedule(id.uid).is_none()
         }
         AfterAttempt::End { state: FiringResult::TimedOut, .. } => firing.deadline() <= entry.command.at,
+        AfterAttempt::End { state: FiringResult::Succeeded, .. } => firing.pending_report.0.is_some(),
         AfterAttempt::End { .. } => firing.may_have_run.0 != MayHaveRun::No,
     };
     assert!(is_allowed, "a requeue has delayed or ended its firing: {outcome:?}");
