@@ -119,11 +119,14 @@ impl Planner {
 pub fn as_restart(state: &MachineState, firing: FiringId, planned: Operation) -> Operation {
     let is_scheduled_run = state.schedule(firing.uid).is_some_and(|it| it.definition.fixed_delay().is_some())
         && state.dead_letters().get(firing).is_some_and(|letter| letter.kind.starts_delay());
+    // A strict rule also waits for timers and retries, so `auto` cannot stand in for it.
+    let is_auto = state.has(Gate::ExclusiveRuns)
+        && state.schedule(firing.uid).is_some_and(|it| it.definition.policy.overlap == Overlap::AUTO);
     match planned {
         // The next scheduled run can have started already, and two of them never overlap.
         Operation::Rerun(rerun) if is_scheduled_run => Operation::Rerun(Rerun {
             kind: FiringKind::Restart(Needs),
-            overlap: Some(if state.has(Gate::ExclusiveRuns) { Overlap::AUTO } else { Overlap::QueueAll }),
+            overlap: Some(if is_auto { Overlap::AUTO } else { Overlap::QueueAll }),
             ..rerun
         }),
         other => other,
