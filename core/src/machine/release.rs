@@ -131,7 +131,7 @@ fn release_behind(cx: &mut ApplyContext<'_>, previous: &Firing, how_many: Releas
     }
 }
 
-/// Releases from the lines of a group in this order. The strict line takes turns with the live one, by age.
+/// Releases from the lines of a group in this order. Of the strict and the live line, the one with the older head goes first.
 fn release(cx: &mut ApplyContext<'_>, group: &ConcurrencyGroup, lines: [Line; 2], how_many: Release) {
     let first_of = |line| cx.state.due().next_blocked(group, line, None);
     let is_strict_older =

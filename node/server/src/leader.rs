@@ -71,8 +71,7 @@ pub struct LeaderContext {
     /// Finds the workers. With `None`, no absence is noticed, and schedules with `deliver: every_worker` stay
     /// undecided.
     pub workers: Option<WorkerFinder>,
-    /// Finds other workers for the firings whose lease expires. With `None`,
-    /// any worker can take the next attempt, and each attempt holds up others until its lease ends.
+    /// Finds other workers for the firings whose lease expires. With `None`, any worker can take the next attempt.
     pub directory: Option<Arc<WorkerDirectory>>,
     /// Finds the problems of the cluster itself. With `None`, none is reported.
     pub problems: Option<ProblemFinder>,

@@ -87,7 +87,7 @@ impl Definition {
         self.with_fields(json!({ "labels": { key: value } }))
     }
 
-    /// Sets what happens while another firing of the schedule is active. By default, the next scheduled run waits.
+    /// Sets what happens while another firing of the schedule is active. By default, the next run waits.
     pub fn with_overlap(self, overlap: Overlap) -> Self {
         self.with_fields(json!({ "overlap": overlap.as_str() }))
     }
