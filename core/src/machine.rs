@@ -28,7 +28,8 @@
 //! ```
 //! The arrows are the functions of `phase`. `block` returns a firing that is about to start to `Blocked` if another one
 //! holds its job by then (`release`), and `unblock` makes it `Waiting` if it has had an attempt.
-//! A pause can also hold a firing that does not run; that keeps its phase.
+//! A pause can also hold a firing; that keeps its phase (`waiting`). An edit gives the firings that wait the new definition
+//! (`revision`), and a scheduled run that is late waits for the end of an exclusion (`exclusion`).
 //! [`crate::query::hold`] has all reasons to wait. Times and timers can wait before they have a firing (`defer`).
 //!
 //! | it ends, in `finish` | from | as |
@@ -36,7 +37,8 @@
 //! | after its last attempt (`settle`) | `Running` | `succeeded`, `failed`, `timed_out`, `cancelled` or `unknown` |
 //! | by the late report of a worker (`late_report`) | `Waiting` or `Blocked` | `succeeded` or `failed` |
 //! | because it did not start in time (`settle`) | any other than `Running` | `timed_out`; `failed` without a ping |
-//! | by a user, a newer firing, `catch_up` or a deletion | any | `cancelled` |
+//! | by `catch_up` or a pause (`waiting`) | any, before its first attempt | `skipped` |
+//! | by a user, a newer firing or a deletion | any | `cancelled` |
 //! | because it may have run before a restore (`restore`) | any | `unknown` or `cancelled` |
 //!
 //! An ended firing leaves the state, and the ledger keeps its rows. Its end counts in the results of its schedule,
@@ -58,6 +60,7 @@ mod decide;
 mod defer;
 mod deployment;
 mod dropped;
+mod exclusion;
 mod finish;
 mod fixed_delay;
 mod follow_up;
@@ -81,6 +84,7 @@ mod replay_admission;
 mod replay_lock;
 mod restore;
 mod retention;
+mod revision;
 mod schedule;
 mod settle;
 #[allow(clippy::wildcard_enum_match_arm, reason = "it has no rules of `apply`")]

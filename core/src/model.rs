@@ -22,6 +22,7 @@ pub mod reply;
 pub mod retry;
 pub mod schedule;
 pub mod secret;
+mod skip;
 mod sliding_window;
 pub mod task;
 pub mod timer;

@@ -11,6 +11,8 @@ mod error;
 mod follow_up;
 mod forecast;
 mod freezes;
+mod jitter;
+mod open_period;
 mod prepared;
 mod recompute;
 mod rerun;
@@ -20,10 +22,11 @@ mod write;
 
 use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
 
 use crate::machine::command::{Decision, OnTime, PauseEnd, Tick};
 use crate::model::definition::{CatchUp, Definition, FAILOVER_GRACE, Jitter, Overlap};
-use crate::model::firing::MayHaveRun;
+use crate::model::firing::{FiringKind, MayHaveRun};
 use crate::model::schedule::{Schedule, ScheduleState};
 use crate::primitives::format::Since;
 use crate::primitives::id::{LogIndex, ScheduleUid};
@@ -50,6 +53,18 @@ pub use write::{BulkWrite, PauseOptions, ResumeFrom, WriteTarget};
 const LEASE_SHARE: usize = 8;
 /// A tick fires a third as many timers as scheduled times. They take time to apply, but no space in its log entry.
 const TIMER_SHARE: usize = 3;
+/// By how many scheduled times a tick can exceed its budget to decide all schedules of a concurrency key.
+const KEY_MARGIN: usize = 100;
+
+/// The schedules that one tick decides.
+struct Selection<'a> {
+    now: Timestamp,
+    /// The schedules that another tick decides.
+    taken: &'a BTreeSet<ScheduleUid>,
+    /// If some times are late: the concurrency keys that have been planned. The schedules of one key are then decided in one
+    /// log entry, so that their runs can start in the order of their times.
+    keys: Option<BTreeSet<Arc<str>>>,
+}
 
 /// Plans commands. Caches parsed specs, which does not affect the results.
 #[derive(Debug)]
@@ -106,7 +121,8 @@ impl Planner {
             state.due().deadlines().take_while(|(at, _)| *at <= now).take((all / LEASE_SHARE).max(1));
         tick.overdue.extend(overdue.map(|(_, id)| id));
         tick.chains = self.plan_follow_ups(state, now);
-        let used = tick.lease_ends.len() + tick.overdue.len() + tick.chains.len();
+        self.renew_open_periods(state, now, (all / LEASE_SHARE).max(1), &mut tick);
+        let used = tick.lease_ends.len() + tick.overdue.len() + tick.chains.len() + tick.open_periods.0.len();
         self.plan_schedules(state, now, all.saturating_sub(used).max(1), taken, &mut tick);
         if state.due().next_timer().is_some_and(|(at, _)| at <= now) {
             tick.timers = Since(u32::try_from(all / TIMER_SHARE).unwrap_or(u32::MAX).max(1));
@@ -155,8 +171,10 @@ impl Planner {
         // schedules does not delay the others.
         let fresh = state.due().schedules_from(missed_before).take_while(|(at, _)| *at <= now);
         let fresh_budget = if backlog.peek().is_some() { budget.div_ceil(2) } else { budget };
-        let used = self.plan_all(state, fresh.filter(is_free), now, fresh_budget, tick);
-        self.plan_all(state, backlog, now, budget.saturating_sub(used), tick);
+        let is_late = backlog.peek().is_some() || !state.deferred.times.is_empty();
+        let selection = &mut Selection { now, taken, keys: is_late.then(BTreeSet::new) };
+        let used = self.plan_all(state, fresh.filter(is_free), selection, fresh_budget, tick);
+        self.plan_all(state, backlog, selection, budget.saturating_sub(used), tick);
         // Of schedules with one key and the same times, `overlap: skip` lets only the first run. So they run round robin.
         let last_turn = |uid| {
             let schedule = state.schedule(uid).filter(|it| it.definition.concurrency_key.is_some())?;
@@ -164,7 +182,11 @@ impl Planner {
             takes_turns.then_some(schedule.newest_outcomes().next()?.scheduled_at)
         };
         tick.on_time.sort_by_cached_key(|item| (item.scheduled_at, last_turn(item.uid)));
-        tick.decisions.sort_by_cached_key(|decision| last_turn(decision.uid));
+        let first_of_key = |decision: &Decision| {
+            state.schedule(decision.uid)?.definition.concurrency_key.as_ref()?;
+            Some(decision.fire.first()?.scheduled_at)
+        };
+        tick.decisions.sort_by_cached_key(|decision| (last_turn(decision.uid), first_of_key(decision)));
     }
 
     /// Plans schedules in order until `budget` is used up. Returns how much of it they use.
@@ -172,36 +194,57 @@ impl Planner {
         &mut self,
         state: &MachineState,
         due: impl Iterator<Item = (Timestamp, ScheduleUid)>,
-        now: Timestamp,
+        selection: &mut Selection<'_>,
         budget: usize,
         tick: &mut Tick,
     ) -> usize {
-        let mut used = 0;
-        for (_, uid) in due {
+        let (now, mut used) = (selection.now, 0);
+        for schedule in due.filter_map(|(_, uid)| state.schedule(uid)) {
             if used >= budget {
                 break;
             }
-            used += self.plan_schedule(state, uid, now, tick);
+            let Some((key, keys)) = schedule.definition.concurrency_key.as_ref().zip(selection.keys.as_mut())
+            else {
+                used += self.plan_schedule(state, schedule, now, true, tick);
+                continue;
+            };
+            if !keys.insert(key.clone()) {
+                continue;
+            }
+            let is_due = |other: &&Arc<Schedule>| {
+                other.uid != schedule.uid
+                    && other.next_at.is_some_and(|at| at <= now)
+                    && !selection.taken.contains(&other.uid)
+            };
+            for schedule in [schedule].into_iter().chain(state.schedules_with_key(key).filter(is_due)) {
+                if used >= budget + KEY_MARGIN {
+                    break;
+                }
+                used += self.plan_schedule(state, schedule, now, false, tick);
+            }
         }
         used
     }
 
-    /// Adds the decision for a due schedule. Returns how much of the tick it uses.
+    /// Adds the decision for a due schedule. Returns how much of the tick it uses. Unless it `can_go_first`, it gets a full
+    /// decision, because those are sorted.
     fn plan_schedule(
         &mut self,
         state: &MachineState,
-        uid: ScheduleUid,
+        schedule: &Schedule,
         now: Timestamp,
+        can_go_first: bool,
         tick: &mut Tick,
     ) -> usize {
-        let Some(schedule) = state.schedule(uid) else { return 0 };
+        let uid = schedule.uid;
         // With `deliver: every_worker`, scheduled times wait until the leader knows the workers.
         let Some(firings) = state.firings_per_time(schedule) else { return 0 };
         if let ScheduleState::Paused { until: Some(until), .. } = schedule.state {
             return self.plan_pause_end(state, schedule, until, now, tick) * firings;
         }
-        if let Ok(Some(on_time)) =
-            self.guarded(schedule, |planner, schedule| planner.on_time(state, schedule, now))
+        if can_go_first
+            && let Ok(Some(on_time)) =
+                self.guarded(schedule, |planner, schedule| planner.on_time(state, schedule, now))
         {
             mutant::note_proposed(uid, on_time.scheduled_at);
             tick.on_time.push(on_time);
@@ -214,8 +257,9 @@ impl Planner {
         }
         let decision = truncate_to_last_time(self.decide(state, schedule, now));
         let instants = 1 + decision.fire.len() + decision.skips.len();
+        let is_late = decision.fire.iter().any(|fire| fire.kind == FiringKind::CatchUp);
         tick.decisions.push(decision);
-        instants * firings
+        instants * firings + if is_late { self.add_open_period(state, schedule, now, tick) } else { 0 }
     }
 
     /// Plans the common case: exactly one scheduled time is undecided, and it is within the failover grace.
@@ -456,8 +500,6 @@ impl Planner {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use super::*;
     use crate::machine::Machine;
     use crate::machine::command::{Command, LeaderEpoch, Operation, Precondition, RequestMeta};

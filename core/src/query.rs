@@ -258,7 +258,7 @@ pub fn longest_waiting<'a>(
     ready.min_by_key(|(at, _)| *at)
 }
 
-/// Returns since when no worker has taken the firings of a schedule. Those that `catch_up` has cancelled count.
+/// Returns since when no worker has taken the firings of a schedule. Those that `catch_up` has skipped count.
 pub fn waiting_since(state: &MachineState, schedule: &Schedule, now: Timestamp) -> Option<Timestamp> {
     let ready = longest_waiting(state, schedule, now).map(|(at, _)| at);
     if schedule.definition.target.host().is_some() {

@@ -63,6 +63,7 @@ use crate::primitives::id::{BackfillId, Epoch, LogIndex, NodeId, RerunNumber, Sc
 use crate::primitives::mutant::{self, Mutant};
 use crate::primitives::time::Span;
 use crate::primitives::time::Timestamp;
+use crate::recurrence::period::Period;
 use crate::recurrence::spec::Exclusion;
 use capacity::Capacities;
 use dead_letter::DeadLetters;
@@ -180,6 +181,8 @@ pub struct MachineState {
     pub(crate) worker_groups: OrdMap<WorkerGroup, u32>,
     /// Derived: the schedules whose target is each queue.
     pub(crate) by_queue: OrdMap<Arc<str>, OrdSet<ScheduleUid>>,
+    /// Derived: the schedules that have each concurrency key.
+    pub(crate) by_key: OrdSet<(Arc<str>, ScheduleUid)>,
     /// Derived: the schedules that call a task.
     pub(crate) callers: Callers,
     pub(crate) tasks: TaskIndex,
@@ -200,6 +203,8 @@ pub struct Leader {
     pub since: Timestamp,
     /// Until when workers may still be looking for it, after an outage or a stall.
     pub workers_back_by: Since<11, Timestamp>,
+    /// The last outage or stall.
+    pub last_outage: Since<12, Option<Period>>,
 }
 
 impl Default for MachineState {
@@ -262,6 +267,7 @@ impl Default for MachineState {
             queue_users: RefCounts::default(),
             worker_groups: OrdMap::new(),
             by_queue: OrdMap::new(),
+            by_key: OrdSet::new(),
             backups: OrdSet::new(),
             shared: Interner::default(),
         }
@@ -358,6 +364,36 @@ impl MachineState {
         let first = FiringId { uid, scheduled_at: Timestamp::from_millis(i64::MIN), run: RerunNumber(0) };
         let last = FiringId { uid, scheduled_at: until, run: RerunNumber(u32::MAX) };
         self.firings.range(first..=last).map(|(_, firing)| firing)
+    }
+
+    /// Returns the unfinished firings of the job of a firing. With `deliver: every_worker`, each machine has its own.
+    pub(crate) fn firings_of_job<'a>(
+        &'a self,
+        firing: &Firing,
+    ) -> impl Iterator<Item = &'a Arc<Firing>> + use<'a> {
+        let uid = firing.id.uid;
+        let on_machine = firing.worker.as_deref().map(|worker| self.firings_on(uid, worker.clone()));
+        let all = on_machine.is_none().then(|| self.live_firings_of(uid));
+        on_machine.into_iter().flatten().chain(all.into_iter().flatten())
+    }
+
+    /// Returns the unfinished firings of a schedule that are only for this worker.
+    pub(crate) fn firings_on(
+        &self,
+        uid: ScheduleUid,
+        worker: Arc<str>,
+    ) -> impl Iterator<Item = &Arc<Firing>> {
+        self.due.on_machine(uid, worker).filter_map(|id| self.firing(id))
+    }
+
+    /// Returns the schedules with a concurrency key.
+    pub(crate) fn schedules_with_key<'a>(
+        &'a self,
+        key: &'a Arc<str>,
+    ) -> impl Iterator<Item = &'a Arc<Schedule>> {
+        let entries =
+            self.by_key.range((key.clone(), ScheduleUid(0))..).take_while(move |(other, _)| other == key);
+        entries.filter_map(|(_, uid)| self.schedule(*uid))
     }
 
     /// Returns the unfinished firings with the same scheduled time, or of the same timer.
@@ -578,6 +614,9 @@ impl MachineState {
         if let Some(queue) = new.and_then(|new| new.target.queue()) {
             self.by_queue.entry(queue.clone()).or_default().insert(uid);
         }
+        let entry = |definition: &Definition| Some((definition.concurrency_key.clone()?, uid));
+        old.and_then(entry).iter().for_each(|old| _ = self.by_key.remove(old));
+        self.by_key.extend(new.and_then(entry));
         match new.map(|new| &new.target) {
             Some(Target::Backup(..)) => drop(self.backups.insert(uid)),
             _ if old.is_some() => drop(self.backups.remove(&uid)),

@@ -113,7 +113,12 @@ impl Backlog {
             let sends = self.machine.due().sends();
             let ids: Vec<_> = sends.iter().take(2_000).map(|(_, id)| id).collect();
             let attempt = AttemptNumber(1);
-            let item = |firing| BeginAttempt { firing, attempt, ttl: Span::from_secs(60) };
+            let item = |firing| BeginAttempt {
+                firing,
+                attempt,
+                ttl: Span::from_secs(60),
+                revision: Default::default(),
+            };
             let begin = LeaseOps::begin(Holder::Node(NodeId(1)), ids.iter().copied().map(item).collect());
             let settle = |firing| SettleAttempt::new(firing, attempt, report(self.now));
             let settles = LeaseOps::settle(ids.iter().copied().map(settle).collect());

@@ -56,7 +56,7 @@ pub enum Exchange {
 }
 
 impl Exchange {
-    fn result(&self) -> CallResult {
+    pub(crate) fn result(&self) -> CallResult {
         match self {
             Self::Complete(response) => read(response.status, &response.body),
             Self::Refused => CallResult::Fail(0, "connection_refused".into()),

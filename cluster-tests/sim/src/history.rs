@@ -9,12 +9,14 @@
 
 use std::collections::BTreeMap;
 
+use campanile_api::explain::Explanation;
 use campanile_core::machine::Machine;
 use campanile_core::machine::command::Command;
 use campanile_core::model::event::EventRow;
 use campanile_core::model::firing::FiringId;
 use campanile_core::model::reply::Reply;
 use campanile_core::primitives::time::Timestamp;
+use campanile_testkit::step::Step;
 use serde_json::Value;
 
 use super::backup::OpenedBackup;
@@ -42,6 +44,14 @@ pub struct CommittedEntry<'a> {
     pub reply: &'a Reply,
     /// The ledger rows that the entry created.
     pub rows: &'a [EventRow],
+}
+
+impl<'a> CommittedEntry<'a> {
+    /// Returns it for the oracles that the random transcripts use too.
+    pub const fn as_step(&self) -> Step<'a> {
+        let Self { before, command, reply, rows, after, .. } = *self;
+        Step { before, command, reply, rows, after }
+    }
 }
 
 /// An API call of a client or a worker.
@@ -243,6 +253,8 @@ pub struct History {
     pub status_reports: Vec<(SimMillis, SimMillis, bool)>,
     /// Periods in which a process was stopped: its Raft id, from, to.
     pub stalls: Vec<(u64, SimMillis, SimMillis)>,
+    /// What the leader says at the end about runs that have waited.
+    pub explanations: Vec<(FiringId, Explanation)>,
     /// When all faults had ended.
     pub healed: SimMillis,
 }

@@ -25,6 +25,7 @@ mod firing_ends_once;
 mod firing_order;
 mod freezes_hold;
 mod idempotency_keys;
+mod late_starts;
 mod leader_epochs;
 mod lease_exclusivity;
 mod leased_jobs_start;
@@ -50,6 +51,7 @@ mod slow_disks;
 mod state_machine;
 mod success_is_final;
 mod timers_fire_once;
+mod true_explanations;
 mod undone_work;
 mod unique_firing;
 mod verify_agrees;
@@ -76,6 +78,7 @@ use super::node_settings::NodeSettings;
 pub use backups_open::BACKUPS_OPEN;
 pub use restore_continues::{RESTORE_CONTINUES, Restore, check_restore};
 pub use restore_repeats_nothing::{RESTORE_REPEATS_NOTHING, check_repeats};
+pub use true_explanations::{Cause, long_waits};
 
 /// An invariant. It sees every committed entry in order, then the final state.
 pub trait Invariant {
@@ -185,6 +188,8 @@ pub fn with(bounds: Bounds) -> Vec<Box<dyn Invariant>> {
         Box::new(at_most_once::AtMostOnce::default()),
         Box::new(defaults::CommandsStartOnce),
         Box::new(exclusive_runs::ExclusiveRuns::default()),
+        Box::new(late_starts::LateStarts::default()),
+        Box::new(true_explanations::TrueExplanations::default()),
         Box::new(defaults::LastTimeRuns),
         Box::new(defaults::FailuresSkipNothing::default()),
         Box::new(leased_jobs_start::LeasedJobsStart::new(bounds)),

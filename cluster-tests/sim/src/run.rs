@@ -19,6 +19,7 @@ use campanile_core::model::event::{Event, EventRow};
 use campanile_core::primitives::id::LogIndex;
 use campanile_core::primitives::mutant::Mutant;
 use campanile_core::primitives::time::Timestamp;
+use campanile_core::recurrence::cron::timestamp_text;
 use campanile_raft::REMOVED;
 use campanile_server::history::read_row;
 use campanile_testkit::seed::Seed;
@@ -34,7 +35,7 @@ use super::cluster::SimCluster;
 use super::fault::FaultKind;
 use super::fault_schedule::{FOUNDERS, FaultSchedule, MACHINES, healed_at};
 use super::history::{Backup, CallResult, FinalState, History};
-use super::invariants::{self, BACKUPS_OPEN, Bounds, Findings, RESTORE_CONTINUES, Restore};
+use super::invariants::{self, BACKUPS_OPEN, Bounds, Cause, Findings, RESTORE_CONTINUES, Restore};
 use super::nemesis::Nemesis;
 use super::network::LinkConditions;
 use super::node::SimNode;
@@ -89,6 +90,8 @@ pub struct RunReport {
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// Number of checks between two comparisons of the nodes' states.
 const COMPARE_EVERY: u64 = 80;
+/// How many waits of a run are explained at its end.
+const MAX_EXPLAINED: usize = 40;
 /// Time without faults and writes before the final checks, in milliseconds.
 const QUIET: u64 = 40_000;
 /// Time from the end of the faults to the permanent fault, in milliseconds. All other faults have ended by then.
@@ -275,6 +278,7 @@ impl SimRun {
             }
         }
         self.observe_during(clients.end()).await;
+        self.explain_waits().await;
         self.take_last_backup().await;
         Box::pin(self.report()).await
     }
@@ -491,6 +495,27 @@ impl SimRun {
                     .found
                     .add(SECRETS_ERASED, || format!("machine {} still stores {text}", sim_node.number()));
             }
+        }
+    }
+
+    /// Asks the leader why some of the runs have waited.
+    async fn explain_waits(&mut self) {
+        let Some(leader) = self.nemesis.leader() else { return };
+        let (api_network, waits) =
+            (self.api_network.clone(), invariants::long_waits(self.checker.machine(), &self.checker.rows));
+        for (id, name) in waits.iter().step_by(waits.len().div_ceil(MAX_EXPLAINED).max(1)) {
+            let path = format!("/v1/explain/{name}?at={}", timestamp_text(id.scheduled_at));
+            let response = self.observe_during(api_network.probe(leader.number(), &path)).await;
+            let CallResult::Ok(_, body) = response.result() else { continue };
+            let explanation = serde_json::from_value(body).expect("an explanation");
+            match Cause::named_in(&explanation) {
+                Some(Cause::Outage) => self.trace.reach("outage explained"),
+                Some(Cause::Freeze) => self.trace.reach("freeze explained"),
+                Some(Cause::PreviousRun) => self.trace.reach("previous run explained"),
+                Some(Cause::NoTaker) => self.trace.reach("missing worker explained"),
+                None => {}
+            }
+            self.history().explanations.push((*id, explanation));
         }
     }
 

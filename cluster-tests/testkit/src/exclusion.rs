@@ -11,24 +11,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use campanile_core::machine::Machine;
-use campanile_core::machine::command::{Command, Operation};
+use campanile_core::machine::command::Operation;
 use campanile_core::model::attempt::{AttemptResult, Holder};
 use campanile_core::model::definition::{CatchUpMode, Overlap};
-use campanile_core::model::event::{AfterAttempt, BY_CATCH_UP, Event, EventRow};
+use campanile_core::model::event::{AfterAttempt, Event, EventRow};
 use campanile_core::model::firing::{Firing, FiringId, FiringKind, FiringResult, Phase};
 use campanile_core::model::reply::Reply;
 use campanile_core::primitives::id::{BackfillId, RerunNumber};
 use campanile_core::primitives::time::{Span, Timestamp};
 
-/// One applied log entry.
-#[derive(Debug, Clone, Copy)]
-pub struct Step<'a> {
-    pub before: &'a Machine,
-    pub command: &'a Command,
-    pub reply: &'a Reply,
-    pub rows: &'a [EventRow],
-    pub after: &'a Machine,
-}
+use crate::step::{Step, missed_run};
 
 /// A broken promise.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -73,7 +65,7 @@ impl Exclusion {
     pub fn check(&mut self, step: Step<'_>) -> Result<(), Violation> {
         step.rows.iter().for_each(|row| self.classify(step, &row.event));
         self.unfinished.retain(|id| step.after.firing(*id).is_some());
-        if step.before.format_level().0 < 12 {
+        if !step.has_format_12() {
             return Ok(());
         }
         self.nothing_overlaps(step)?;
@@ -89,8 +81,12 @@ impl Exclusion {
                 self.serial.retain(|id| id.uid != *uid || step.after.firing(*id).is_none());
                 self.unfinished.retain(|id| id.uid != *uid);
             }
+            // "The last five values are strict. They apply to firings of every kind."
+            Event::Defined { uid, definition, .. } if definition.policy.overlap != Overlap::AUTO => {
+                self.unfinished.retain(|id| id.uid != *uid || !self.items.contains(id));
+            }
             Event::AttemptEnded { firing, outcome: AfterAttempt::End { .. }, .. }
-                if self.is_item(*firing) && step.before.format_level().0 >= 12 =>
+                if self.is_item(*firing) && step.has_format_12() =>
             {
                 self.ended_items.insert(*firing);
             }
@@ -131,20 +127,22 @@ impl Exclusion {
             }
             _ => None,
         };
-        // A job that sends pings is started by somebody else, and `every_worker` runs on many machines by definition.
-        let is_started_here = firing.definition.target.ping().is_none() && firing.worker.is_none();
-        step.before.format_level().0 >= 12
+        // A job that sends pings is started by somebody else.
+        let is_started_here = firing.definition.target.ping().is_none();
+        step.has_format_12()
             && is_started_here
             && chosen.unwrap_or(firing.definition.policy.overlap) == Overlap::AUTO
     }
 
-    /// Returns true if two firings have one key, or both do the whole work of one job.
+    /// Returns true if two firings have one key, or both do the whole work of one job. With `every_worker`, the job of each
+    /// machine is one of its own.
     fn are_rivals(&self, one: &Firing, other: &Firing) -> bool {
-        let key = &one.definition.concurrency_key;
-        let shares_job = one.id.uid == other.id.uid && !self.is_item(one.id) && !self.is_item(other.id);
+        let key = one.definition.concurrency_key.as_ref().filter(|_| one.worker.is_none());
+        let is_same_job = one.id.uid == other.id.uid && one.worker == other.worker;
+        let shares_job = is_same_job && !self.is_item(one.id) && !self.is_item(other.id);
         one.id != other.id
             && !other.is_notification()
-            && (shares_job || key.is_some() && *key == other.definition.concurrency_key)
+            && (shares_job || key.is_some() && key == other.definition.concurrency_key.as_ref())
     }
 
     fn nothing_overlaps(&self, step: Step<'_>) -> Result<(), Violation> {
@@ -272,11 +270,10 @@ impl Exclusion {
 
 fn a_merge_creates_a_run(step: Step<'_>) -> Result<(), Violation> {
     for row in step.rows {
-        let Event::Cancelled { firing, by } = &row.event else { continue };
-        let Some(cancelled) = step.before.firing(*firing).filter(|_| &**by == BY_CATCH_UP) else { continue };
-        let rule = cancelled.definition.policy.catch_up;
+        let Some(missed) = missed_run(&row.event).and_then(|id| step.before.firing(id)) else { continue };
+        let (firing, rule) = (missed.id, missed.definition.policy.catch_up);
         let can_expire =
-            cancelled.kind.is_scheduled() && (rule.window.is_some() || rule.mode == CatchUpMode::None);
+            missed.kind.is_scheduled() && (rule.window.is_some() || rule.mode == CatchUpMode::None);
         let replaces = |row: &EventRow| matches!(row.event, Event::Fired { firing: new, .. } if new.uid == firing.uid && new.scheduled_at > firing.scheduled_at);
         if !can_expire && !step.rows.iter().any(replaces) {
             return Err(Violation::Merge(format!("{firing:?} was merged into no run")));

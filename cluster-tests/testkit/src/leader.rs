@@ -92,7 +92,12 @@ impl Leader {
     pub fn ready(&self, at: Timestamp, ttl: Span) -> Vec<BeginAttempt> {
         let ready = query::work_now(&self.machine, at).into_iter();
         ready
-            .map(|it| BeginAttempt { firing: it.id, attempt: AttemptNumber(it.attempt.0 + 1), ttl })
+            .map(|it| BeginAttempt {
+                firing: it.id,
+                attempt: AttemptNumber(it.attempt.0 + 1),
+                ttl,
+                revision: Default::default(),
+            })
             .collect()
     }
 

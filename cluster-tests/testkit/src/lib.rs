@@ -5,6 +5,7 @@
 pub mod exclusion;
 pub mod files;
 pub mod fixed_delay;
+pub mod late_start;
 pub mod leader;
 pub mod ports;
 #[cfg(feature = "io")]
@@ -13,6 +14,7 @@ pub mod rate;
 #[cfg(feature = "io")]
 pub mod receiver;
 pub mod seed;
+pub mod step;
 pub mod stopwatch;
 #[cfg(feature = "tls")]
 pub mod tls;

@@ -18,7 +18,7 @@ use crate::model::firing::{FiringId, FiringKind};
 use crate::model::idempotency::{Precondition, RequestMeta};
 use crate::model::reply::{Rejection, Reply};
 use crate::model::schedule::ScheduleVersion;
-use crate::primitives::format::ReplayGate;
+use crate::primitives::format::{ReplayGate, Since};
 use crate::primitives::id::{BackfillId, LogIndex, RerunNumber, Revision, ScheduleUid};
 use crate::primitives::time::{Span, Timestamp};
 
@@ -89,6 +89,7 @@ pub(super) fn create(cx: &mut ApplyContext<'_>, command: &CreateBackfill) -> Res
         created_at: cx.commit.at,
         ended_at: None,
         by: command.request.by.clone(),
+        is_on_hold: Since(false),
     });
     cx.emit(Event::BackfillCreated {
         id,
@@ -173,6 +174,7 @@ fn is_valid_step(cx: &ApplyContext<'_>, backfill: &Backfill, command: &StepBackf
             && cx.state.firing(id).is_none()
     };
     cx.commit.at >= backfill.next_at
+        && !backfill.is_on_hold.0
         && command.fire.len() <= max
         && in_range
         && in_order

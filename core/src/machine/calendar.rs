@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::{ApplyContext, lifecycle};
+use super::{ApplyContext, exclusion, lifecycle};
 use crate::model::event::Event;
 use crate::model::idempotency::{Precondition, RequestMeta};
 use crate::model::reply::{Change, Rejection, Reply};
@@ -145,6 +145,7 @@ pub(super) fn use_zones(cx: &mut ApplyContext<'_>, command: &SetTzdbVersion) -> 
 fn start_recompute(cx: &mut ApplyContext<'_>) {
     cx.state.rules.changed_at = cx.commit.index;
     cx.state.rules.recompute = Some(RecomputeProgress::default());
+    exclusion::review(cx);
 }
 
 /// Updates when schedules are due next.

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::alerts::{incident, problem};
-use super::{ApplyContext, lease, release};
+use super::{ApplyContext, exclusion, lease, release};
 use crate::model::event::{Event, LedgerDigest, MIN_OUTAGE};
-use crate::model::firing::Firing;
+use crate::model::firing::{Firing, Phase};
 use crate::model::idempotency::{IdempotencyCache, RequestMeta};
 use crate::model::identities::RandomId;
 use crate::model::reply::Reply;
@@ -137,7 +137,9 @@ pub(super) fn set_format_version(cx: &mut ApplyContext<'_>, level: &FormatVersio
     let opens_claims = !from.has(Gate::ExclusiveRuns) && level.has(Gate::ExclusiveRuns);
     if opens(ReplayGate::SharedQueues) || opens_claims {
         let is_affected = |firing: &Firing| {
-            firing.definition.target.queued_webhook().is_some() || firing.definition.concurrency_key.is_some()
+            firing.definition.target.queued_webhook().is_some()
+                || firing.definition.concurrency_key.is_some()
+                || firing.phase == Phase::Blocked
         };
         cx.state.reindex_firings(is_affected, |due| due.set_format(level));
     }
@@ -147,6 +149,7 @@ pub(super) fn set_format_version(cx: &mut ApplyContext<'_>, level: &FormatVersio
     }
     if opens_claims {
         release::adopt_firings(cx);
+        exclusion::review(cx);
     }
     cx.emit(Event::FormatVersionSet { from, level });
     Reply::Changed(true)

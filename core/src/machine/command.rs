@@ -31,6 +31,7 @@ pub use super::cluster::{AdmitNode, LeaderEpoch, RecordIdentities};
 pub use super::decide::{Decision, Fire};
 pub use super::deployment::ClaimDeployment;
 pub use super::dropped::Skip;
+pub use super::exclusion::OpenPeriod;
 pub use super::follow_up::FireFollowUp;
 pub use super::lease::{BeginAttempt, BeginAttempts, ExtendLease, LeaseFromQueue, LeaseOps};
 pub use super::maintenance::{DeleteMaintenance, PutMaintenance};

@@ -23,7 +23,7 @@ pub(super) enum Canceller<'a> {
     User(&'a str),
     /// A newer firing, with `overlap: replace` or `terminate`.
     Overlap,
-    /// `catch_up`, because the firing has waited for too long.
+    /// Up to format version 11: `catch_up`, because the firing has waited for too long.
     CatchUp,
     /// A restore, for a ping or a backup of the past.
     Restore,
@@ -63,6 +63,24 @@ pub(super) fn firing(cx: &mut ApplyContext<'_>, firing: &Firing, canceller: Canc
     };
     cx.emit(Event::Cancelled { firing: firing.id, by: by.into() });
     loss.into_iter().for_each(|reason| missed_work::firing_cancelled(cx, firing, reason));
+}
+
+/// Records that a run is skipped while it waits. `finish::skip` ends it.
+pub(super) fn run(cx: &mut ApplyContext<'_>, run: &Firing, reason: SkipReason) {
+    let loss = match reason {
+        SkipReason::PausedGap => return,
+        SkipReason::TooLate => Reason::TooLate,
+        SkipReason::Overlap => Reason::Stuck,
+        SkipReason::NoWorker => Reason::Waiting,
+        SkipReason::Coalesced
+        | SkipReason::Superseded
+        | SkipReason::Limit
+        | SkipReason::Backlog
+        | SkipReason::Frozen(_)
+        | SkipReason::NamespaceLimit(_) => reason_for_wait(run),
+    };
+    missed_work::firing_cancelled(cx, run, loss);
+    notice::skipped(cx, run.id, reason, 1);
 }
 
 fn reason_for_wait(firing: &Firing) -> Reason {

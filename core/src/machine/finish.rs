@@ -8,13 +8,13 @@ use std::sync::Arc;
 
 use super::alerts::notice;
 use super::dropped::{self, Canceller};
-use super::{ApplyContext, lifecycle, release};
+use super::{ApplyContext, lifecycle, release, waiting};
 use crate::model::attempt::{AttemptReport, AttemptResult, Holder, MAX_STORED_TEXT, lost_contact, tail};
 use crate::model::definition::{
     Action, AfterCompletion, CatchUp, Deadline, Definition, Delivery, LEASE_WITHIN, Overlap, Policy,
     RetryPolicy, SEND_WITHIN, ScheduleName, Target,
 };
-use crate::model::event::{AfterAttempt, Event};
+use crate::model::event::{AfterAttempt, Event, SkipReason};
 use crate::model::firing::dead_letter::DeadLetterRecord;
 use crate::model::firing::{
     Firing, FiringId, FiringKind, FiringResult, Followers, MAX_ERROR_BYTES, MayHaveRun, UpstreamResult, Work,
@@ -44,6 +44,13 @@ pub(super) fn cancel(cx: &mut ApplyContext<'_>, firing: &Firing, canceller: Canc
     finish_firing(cx, firing, None, FiringResult::Cancelled);
 }
 
+/// Skips a run that has not started. The caller removes its schedule if that was only kept for it.
+pub(super) fn skip(cx: &mut ApplyContext<'_>, run: &Firing, reason: SkipReason) {
+    assert!(run.counted_attempts() == 0 && run.work() == Work::Live, "{:?} cannot be skipped", run.id);
+    dropped::run(cx, run, reason);
+    finish_firing(cx, run, None, FiringResult::Skipped(reason, Needs));
+}
+
 /// Ends a firing and removes it from the state.
 pub(super) fn finish_firing(
     cx: &mut ApplyContext<'_>,
@@ -61,7 +68,7 @@ pub(super) fn finish_firing(
                 Some(_) => lost.is_cancel_requested = Since(true),
                 None => {
                     lost.start_by =
-                        Since(Some(firing.requeued().start_limit(cx.commit.at, cx.state.queue_grace())))
+                        Since(Some(firing.requeued().start_limit(cx.commit.at, cx.state.start_rules())))
                 }
             }
         }
@@ -136,9 +143,11 @@ fn worker_with_lease(firing: &Firing) -> Option<&Arc<str>> {
 fn count_in_backfill(cx: &mut ApplyContext<'_>, id: BackfillId, state: FiringResult) {
     cx.state.change_backfill(id, |backfill| match state {
         FiringResult::Succeeded => backfill.succeeded += 1,
-        FiringResult::Failed | FiringResult::TimedOut | FiringResult::Cancelled | FiringResult::Unknown => {
-            backfill.failed += 1
-        }
+        FiringResult::Failed
+        | FiringResult::TimedOut
+        | FiringResult::Cancelled
+        | FiringResult::Unknown
+        | FiringResult::Skipped(..) => backfill.failed += 1,
     });
 }
 
@@ -245,8 +254,8 @@ pub(super) fn create_follow_up(
             definition.on_failure.as_deref()
         }
         // Dependents wait for every machine, so they must learn of each end.
-        FiringResult::Cancelled if cause.worker.0.is_some() => None,
-        FiringResult::Cancelled => return,
+        FiringResult::Cancelled | FiringResult::Skipped(..) if cause.worker.0.is_some() => None,
+        FiringResult::Cancelled | FiringResult::Skipped(..) => return,
     };
     let own = action.into_iter().flat_map(Action::items).filter_map(|action| match action {
         Action::Trigger(name) => Some(FollowUpAction::Trigger(name.clone())),
@@ -382,11 +391,13 @@ fn count_result(cx: &mut ApplyContext<'_>, firing: &Firing, state: FiringResult)
     };
     let after = match state {
         FiringResult::Succeeded => 0,
-        FiringResult::Cancelled => before,
+        FiringResult::Cancelled | FiringResult::Skipped(..) => before,
         FiringResult::Failed | FiringResult::TimedOut | FiringResult::Unknown => before.saturating_add(1),
     };
-    // A cancellation says nothing about the job, so it does not reset any consecutive failures.
-    let is_result = state != FiringResult::Cancelled || !cx.has(ReplayGate::CancellationKeepsFailures);
+    // A cancellation or a skip says nothing about the job, so it does not reset any consecutive failures.
+    let is_result = state == FiringResult::Succeeded
+        || state.is_failure()
+        || !cx.has(ReplayGate::CancellationKeepsFailures);
     let highest = if is_result { set_failures(cx, uid, worker, after) } else { failures(cx, uid, None) };
     let limit = cx.state.update_unindexed(uid, |schedule| {
         schedule.record_result(outcome, now);
@@ -395,7 +406,7 @@ fn count_result(cx: &mut ApplyContext<'_>, firing: &Firing, state: FiringResult)
     });
     if state.is_failure() && limit.flatten().is_some_and(|limit| after >= limit) {
         let location = worker.map(|worker| format!(" on worker {worker}")).unwrap_or_default();
-        lifecycle::pause_by_rule(cx, uid, &format!("{after}{PAUSED_AFTER_FAILURES}{location}"));
+        waiting::pause_by_rule(cx, uid, &format!("{after}{PAUSED_AFTER_FAILURES}{location}"));
     }
 }
 
@@ -419,9 +430,11 @@ pub(super) fn correct_result(cx: &mut ApplyContext<'_>, lost: &LostFiring, state
     let before = match state {
         FiringResult::Succeeded if !recovers => 0,
         FiringResult::Succeeded => failures(cx, uid, worker),
-        FiringResult::Failed | FiringResult::TimedOut | FiringResult::Unknown | FiringResult::Cancelled => {
-            failures(cx, uid, worker).saturating_sub(1)
-        }
+        FiringResult::Failed
+        | FiringResult::TimedOut
+        | FiringResult::Unknown
+        | FiringResult::Cancelled
+        | FiringResult::Skipped(..) => failures(cx, uid, worker).saturating_sub(1),
     };
     notice::firing_ended(cx, lost.id, worker, state, before);
     if state == FiringResult::Succeeded {

@@ -127,7 +127,15 @@ fn count_overtaken(
         replace_result(cx, lost, attempt, report, FiringResult::Succeeded);
         return Some(FiringResult::Succeeded);
     };
-    emit(cx, id, attempt, report, None);
+    notice::output_reported(cx, id, report);
+    let (correction, is_decisive) = (Since(None), Since(true));
+    cx.emit(Event::ReportedLate {
+        firing: id,
+        attempt,
+        report: finish::shortened(report),
+        correction,
+        is_decisive,
+    });
     match firing.lease() {
         Some(_) => cx
             .state
@@ -219,5 +227,11 @@ fn emit(
 ) {
     notice::output_reported(cx, firing, report);
     let report = finish::shortened(report);
-    cx.emit(Event::ReportedLate { firing, attempt, report, correction: Since(correction) });
+    cx.emit(Event::ReportedLate {
+        firing,
+        attempt,
+        report,
+        correction: Since(correction),
+        is_decisive: Since(false),
+    });
 }

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::phase::{self, Wait, grant};
 use super::settle::{self, SettleAttempt};
 use super::timers::{self, ChangeTimers};
-use super::{ApplyContext, late_report, maintenance, release, restore, workers};
+use super::{ApplyContext, exclusion, late_report, maintenance, release, restore, revision, workers};
 use crate::model::attempt::{Holder, Lease, UNRENEWED_TIMEOUT};
 use crate::model::definition::WorkerLabels;
 use crate::model::event::MIN_OUTAGE;
@@ -22,11 +22,12 @@ use crate::model::firing::{Firing, FiringId, Phase};
 use crate::model::idempotency::RequestMeta;
 use crate::model::queue::{LEASE_TTL, MAX_LEASES, Namespaces, Queue};
 use crate::model::reply::{LeaseError, LeaseExtension, LeaseOpsResult, LeasedFiring, Rejection, Reply};
-use crate::primitives::format::{ReplayGate, Since};
-use crate::primitives::id::{AttemptNumber, SessionId};
+use crate::primitives::format::{Gate, ReplayGate, Since};
+use crate::primitives::id::{AttemptNumber, Revision, SessionId};
 use crate::primitives::time::{Span, Timestamp};
 use crate::query::worker::Job;
 use crate::query::{self, QueueLimit, Taker};
+use crate::recurrence::period::Period;
 use crate::state::due::WorkerRef;
 
 /// How long a [suspect](Firing::is_suspect) waits after a worker that runs another one has asked for it.
@@ -50,6 +51,8 @@ pub struct BeginAttempt {
     pub attempt: AttemptNumber,
     /// The duration of the lease.
     pub ttl: Span,
+    /// The revision whose request the node is about to send. Rejected if an edit has replaced it.
+    pub revision: Since<12, Option<Revision>>,
 }
 
 /// Leases the next firings of a queue for a worker.
@@ -174,6 +177,9 @@ fn begin_one(cx: &mut ApplyContext<'_>, holder: &Holder, item: &BeginAttempt) ->
         Phase::Waiting { until } if until > cx.commit.at => return Err(LeaseError::NotYet(until)),
         Phase::Ready | Phase::Waiting { .. } => {}
     }
+    if item.revision.0.is_some_and(|revision| revision != firing.revision) {
+        return Err(LeaseError::Held);
+    }
     if firing.definition.target.host().is_none() {
         return Err(LeaseError::InQueue);
     }
@@ -184,7 +190,7 @@ fn begin_one(cx: &mut ApplyContext<'_>, holder: &Holder, item: &BeginAttempt) ->
     if settle::end_overdue(cx, firing.id) {
         return Err(LeaseError::NotLive);
     }
-    if release::hold(cx, &firing) {
+    if exclusion::hold(cx, &firing) || release::hold(cx, &firing) {
         return Err(LeaseError::Held);
     }
     if let Some(queue) = firing.definition.target.limiting_queue() {
@@ -231,7 +237,10 @@ fn lease_next(cx: &mut ApplyContext<'_>, command: &LeaseFromQueue) -> Vec<Leased
             break;
         }
         let Some(firing) = next_firing(cx, command) else { break };
-        if maintenance::hold(cx, &firing) || settle::end_overdue(cx, firing.id) || release::hold(cx, &firing)
+        if maintenance::hold(cx, &firing)
+            || settle::end_overdue(cx, firing.id)
+            || exclusion::hold(cx, &firing)
+            || release::hold(cx, &firing)
         {
             continue;
         }
@@ -330,6 +339,10 @@ pub(super) fn extend_all_by(cx: &mut ApplyContext<'_>, gap: Span) {
         false => Span::ZERO,
     };
     let at_least = cx.commit.at + grace.min(AFTER_OUTAGE);
+    if gap > MIN_OUTAGE && cx.has(Gate::MissedRunsAreSkipped) {
+        cx.state.current_leader.last_outage =
+            Since(Some(Period { from: cx.commit.at - gap, until: cx.commit.at }));
+    }
     let has_renewals = cx.has(ReplayGate::RenewalsAfterOutage);
     if has_renewals {
         cx.state.current_leader.workers_back_by =
@@ -349,7 +362,12 @@ pub(super) fn extend_all_by(cx: &mut ApplyContext<'_>, gap: Span) {
 }
 
 pub(super) fn apply_batch(cx: &mut ApplyContext<'_>, command: &LeaseOps) -> Reply {
-    let settled = command.settles.iter().map(|item| settle::settle(cx, item)).collect();
+    let settle = |item: &SettleAttempt| {
+        let result = settle::settle(cx, item);
+        revision::after_attempt(cx, item.firing);
+        result
+    };
+    let settled = command.settles.iter().map(settle).collect();
     let extended = command.extends.iter().map(|item| extend(cx, item)).collect();
     let taken = command.takes.iter().map(|item| take(cx, item)).collect();
     let begun = command.begins.iter().map(|item| begin(cx, item)).collect();

@@ -12,14 +12,6 @@ use crate::primitives::format::ReplayGate;
 use crate::primitives::id::{BackfillId, LogIndex, ScheduleUid};
 use crate::primitives::time::Timestamp;
 
-/// Pauses an active schedule because of a rule. Scheduled times that are still undecided belong to the pause.
-pub(super) fn pause_by_rule(cx: &mut ApplyContext<'_>, uid: ScheduleUid, note: &str) {
-    if cx.state.schedule(uid).is_some_and(|schedule| schedule.is_active()) {
-        stop(cx, uid, ScheduleState::Paused { note: note.into(), until: None }, "campanile");
-        notice::paused_by_rule(cx, uid);
-    }
-}
-
 /// Pauses a schedule in any state.
 pub(super) fn stop(cx: &mut ApplyContext<'_>, uid: ScheduleUid, paused: ScheduleState, by: &str) {
     let ScheduleState::Paused { note, until } = &paused else { return };

@@ -159,7 +159,11 @@ fn release(cx: &mut ApplyContext<'_>, old: &Maintenance) {
     if old.kind == MaintenanceKind::Freeze && old.covers(cx.commit.at) {
         let held = cx.state.due().waiting_until(old.until).filter_map(|id| cx.state.firing(id));
         for firing in held.cloned().collect::<Vec<_>>() {
-            phase::postpone(cx, firing.id, held_until(cx, &firing).unwrap_or(cx.commit.at), Wait::Hold);
+            let (until, run_once) = cx
+                .state
+                .freeze_of(&firing, cx.commit.at)
+                .map_or((cx.commit.at, old.run_once.0), |it| (it.until, it.run_once.0));
+            wait(cx, &firing, until, run_once);
         }
         if cx.has(ReplayGate::DeferredWork) {
             notice::freeze_ended(cx, old);
@@ -192,13 +196,16 @@ pub(super) fn skips(
 
 /// Makes a firing that could start wait for the end of a freeze. Returns true if there is one.
 pub(super) fn hold(cx: &mut ApplyContext<'_>, firing: &Firing) -> bool {
-    let Some(until) = held_until(cx, firing) else { return false };
-    phase::postpone(cx, firing.id, until, Wait::Hold);
+    let Some(freeze) = cx.state.freeze_of(firing, cx.commit.at) else { return false };
+    wait(cx, firing, freeze.until, freeze.run_once.0);
     super::release::step_aside(cx, firing);
     true
 }
 
-/// Returns the end of the freeze that holds a firing now.
-pub(super) fn held_until(cx: &ApplyContext<'_>, firing: &Firing) -> Option<Timestamp> {
-    cx.state.freeze_of(firing, cx.commit.at).map(|freeze| freeze.until)
+/// A freeze with `run_once` ends with a run, whatever the window is.
+fn wait(cx: &mut ApplyContext<'_>, firing: &Firing, until: Timestamp, run_once: bool) {
+    if run_once {
+        phase::excuse(cx, firing.id, until);
+    }
+    phase::postpone(cx, firing.id, until, Wait::Hold);
 }

@@ -48,8 +48,15 @@ pub(super) fn block(cx: &mut ApplyContext<'_>, id: FiringId) {
             Some(claim) => claim.reserved_until = None,
             None => firing.lock = Since(Lock::Claimed),
         }
-        firing.begin_by = firing.start_limit(now, rules.grace);
+        firing.begin_by = firing.start_limit(now, rules);
     });
+}
+
+/// Keeps the wait of a run up to this time from counting against its window.
+pub(super) fn excuse(cx: &mut ApplyContext<'_>, id: FiringId, until: Timestamp) {
+    if cx.has(Gate::LateStartLimits) {
+        cx.state.change_firing(id, |firing| firing.excused = Since(until.since(firing.decided.at)));
+    }
 }
 
 /// Sets until when other firings wait for one that is next in line.
@@ -152,6 +159,7 @@ pub(super) fn grant(cx: &mut ApplyContext<'_>, firing: &Firing, holder: Holder, 
     let now = cx.commit.at;
     let lease = Lease {
         last_success: Since(span_start(cx, firing)),
+        revision: Since(cx.has(Gate::PresentDefinition).then_some(firing.revision)),
         attempt: AttemptNumber(firing.attempt.0 + 1),
         holder,
         started_at: now,

@@ -28,6 +28,9 @@ pub(super) fn hold(cx: &mut ApplyContext<'_>, firing: &Firing) -> bool {
     if !cx.has(Gate::ExclusiveRuns) {
         return replay_lock::hold(cx, firing);
     }
+    if let Some((first, until)) = blocking::just_released(cx.state, firing, cx.commit.at) {
+        phase::reserve(cx, first, Some(until));
+    }
     let must_wait = blocking::blocker(cx.state, firing, cx.commit.at).is_some();
     if must_wait {
         phase::block(cx, firing.id);
@@ -87,7 +90,7 @@ pub(super) fn release_all_of(cx: &mut ApplyContext<'_>, uid: ScheduleUid) {
         }
     }
     if cx.has(Gate::ExclusiveRuns) {
-        release_groups(cx, &firings);
+        review(cx, &firings);
     }
 }
 
@@ -99,11 +102,15 @@ pub(super) fn adopt_firings(cx: &mut ApplyContext<'_>) {
         let claim = firing.new_claim().filter(|_| is_serial || firing.lock.0 != Lock::Ignored);
         cx.state.change_firing(firing.id, |firing| (firing.claim.0, firing.lock.0) = (claim, Lock::Ignored));
     }
-    release_groups(cx, &firings);
+    review(cx, &firings);
 }
 
-fn release_groups(cx: &mut ApplyContext<'_>, firings: &[Arc<Firing>]) {
-    let groups: BTreeSet<_> = firings.iter().map(|firing| firing.concurrency_group()).collect();
+/// Releases what nothing blocks in the groups of these firings, after a change to many of them.
+pub(super) fn review(cx: &mut ApplyContext<'_>, firings: &[Arc<Firing>]) {
+    let uids: BTreeSet<_> = firings.iter().map(|firing| firing.id.uid).collect();
+    let of_schedules = uids.into_iter().flat_map(|uid| cx.state.due().blocked_groups_of(uid)).cloned();
+    let groups: BTreeSet<_> =
+        firings.iter().map(|firing| firing.concurrency_group()).chain(of_schedules).collect();
     for group in groups {
         release(cx, &group, [Line::Live, Line::Past], Release::First);
     }
@@ -117,13 +124,16 @@ fn release_behind(cx: &mut ApplyContext<'_>, previous: &Firing, how_many: Releas
         return;
     }
     let own = previous.concurrency_group();
-    let others = cx.state.due().blocked_groups_of(previous.id.uid).filter(|group| **group != own);
-    let groups: Vec<_> = [own.clone()].into_iter().chain(others.cloned()).collect();
+    let of_schedule = cx.state.due().blocked_groups_of(previous.id.uid);
+    let others =
+        of_schedule.take_while(|it| !matches!(it, ConcurrencyGroup::Machine(..))).filter(|it| **it != own);
+    let machine = previous.worker.is_some().then(|| previous.waits_in());
+    let groups: Vec<_> = [own.clone()].into_iter().chain(others.cloned()).chain(machine).collect();
     for group in &groups {
         match previous.work() {
             Work::Past => release(cx, group, [Line::Live, Line::Past], how_many),
             // Only a strict rule waits for an item without a key.
-            Work::Item if !has_key => release_strict(cx, group),
+            Work::Item if !has_key && !previous.shares_job() => release_strict(cx, group),
             Work::Live | Work::Item | Work::Notification => {
                 release(cx, group, [Line::Past, Line::Live], how_many)
             }
@@ -149,11 +159,17 @@ fn release(cx: &mut ApplyContext<'_>, group: &ConcurrencyGroup, lines: [Line; 2]
 
 /// Releases the first firing that a strict rule has blocked, unless another one is still active.
 fn release_strict(cx: &mut ApplyContext<'_>, group: &ConcurrencyGroup) {
-    let Some((.., id)) = cx.state.due().next_blocked(group, Line::Strict, None) else { return };
+    let first = blocking::waiting_in(cx.state, group).next().filter(|firing| firing.line() == Line::Strict);
+    let Some((id, has_window)) = first.map(|it| (it.id, it.has_window(cx.state.start_rules()))) else {
+        return;
+    };
     if cx.state.schedule(id.uid).is_some_and(|schedule| blocking::is_busy(cx.state, schedule, group, &[])) {
         return;
     }
     cx.state.change_firing(id, |firing| firing.claim.0 = firing.new_claim());
+    if !has_window {
+        phase::excuse(cx, id, cx.commit.at);
+    }
     phase::unblock(cx, id);
     reserve_if_awaited(cx, group, id);
 }
@@ -181,7 +197,7 @@ fn release_claims(cx: &mut ApplyContext<'_>, group: &ConcurrencyGroup, line: Lin
 /// Returns true if a firing that blocks one of a group blocks all later ones too.
 fn holds_group(firing: &Firing, group: &ConcurrencyGroup) -> bool {
     let is_active = firing.lease().is_some() || firing.reserved_until().is_some();
-    is_active && (matches!(group, ConcurrencyGroup::Own(_)) || firing.concurrency_group() == *group)
+    is_active && (!matches!(group, ConcurrencyGroup::Key(_)) || firing.concurrency_group() == *group)
 }
 
 /// Gives a released firing time to start before those behind it do.
@@ -190,8 +206,7 @@ fn reserve_if_awaited(cx: &mut ApplyContext<'_>, group: &ConcurrencyGroup, id: F
         [Line::Live, Line::Past].into_iter().any(|it| cx.state.due().next_blocked(group, it, None).is_some());
     let firing = cx.state.firing(id).expect("it was just released");
     // A firing of another job of its key can come at any time.
-    let has_key =
-        firing.definition.concurrency_key.is_some() && firing.definition.policy.overlap == Overlap::AUTO;
+    let has_key = firing.shared_key().is_some() && firing.definition.policy.overlap == Overlap::AUTO;
     if (is_awaited || has_key) && !firing.is_on_hold.0 {
         phase::reserve(cx, id, Some(cx.commit.at + blocking::reservation(cx.state)));
     }

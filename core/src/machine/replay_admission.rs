@@ -3,11 +3,15 @@
 //! A log of those versions must give the same ledger in every release, so nothing here may change. Today's rules are in
 //! [`crate::query::admission`].
 
+use std::sync::Arc;
+
 use super::replay_lock::{holder, is_idle};
 use super::start::{self, NewFiring};
-use super::waiting::{cancel_missed, idle};
-use super::{ApplyContext, dropped, workers};
+use super::waiting::{end_missed, idle};
+use super::workers::{self, Recipients};
+use super::{ApplyContext, dropped, finish};
 use crate::model::definition::Overlap;
+use crate::model::event::SkipReason;
 use crate::model::firing::{ConcurrencyGroup, Firing, FiringId, FiringKind, Lock, Phase};
 use crate::model::schedule::Schedule;
 use crate::primitives::format::{ReplayGate, Since};
@@ -40,8 +44,8 @@ fn create(cx: &mut ApplyContext<'_>, new: &NewFiring, mode: Overlap) -> Result<(
         return Err(NotAdmitted::NamespaceLimit);
     }
     if schedule.definition.target.is_for_every_worker() && new.timer.is_none() {
-        let recipients = workers::recipients(cx, uid, new.worker.as_ref(), mode, &[])?;
-        start::start_on_each(cx, new, recipients);
+        let recipients = recipients(cx, schedule, new.worker.as_ref(), mode)?;
+        start_on_each(cx, new, recipients);
         return Ok(());
     }
     let mut lock = Lock::Ignored;
@@ -53,6 +57,39 @@ fn create(cx: &mut ApplyContext<'_>, new: &NewFiring, mode: Overlap) -> Result<(
         start::insert(cx, Firing { lock: Since(lock), ..firing }, new.delay, verdict != Verdict::Start);
     }
     Ok(())
+}
+
+/// Returns the workers that get a firing. All modes except `allow` leave out those that have an unfinished one.
+fn recipients(
+    cx: &ApplyContext<'_>,
+    schedule: &Schedule,
+    only: Option<&Arc<str>>,
+    mode: Overlap,
+) -> Result<Recipients, NotAdmitted> {
+    let mut all = workers::listed(cx, schedule, only);
+    if all.present.is_empty() {
+        return Err(NotAdmitted::NoWorker);
+    }
+    all.present.retain(|worker| {
+        mode == Overlap::Allow || cx.state.firings_on(schedule.uid, worker.clone()).next().is_none()
+    });
+    if all.present.is_empty() { Err(NotAdmitted::Overlap) } else { Ok(all) }
+}
+
+/// Creates a firing for each worker, with consecutive run numbers. Those of the workers that are away only record that.
+fn start_on_each(cx: &mut ApplyContext<'_>, new: &NewFiring, Recipients { present, away }: Recipients) {
+    let mut id = new.id;
+    let mut start_for = |worker| {
+        id = start::free_id(cx, id);
+        start::start(cx, &NewFiring { id, worker: Some(worker), ..new.clone() });
+        cx.state.firing(id).cloned()
+    };
+    for worker in present {
+        start_for(worker);
+    }
+    for firing in away.into_iter().filter_map(start_for).collect::<Vec<_>>() {
+        finish::end_for_absence(cx, &firing);
+    }
 }
 
 /// What happens to a new firing.
@@ -158,7 +195,7 @@ fn keep_only_latest(cx: &mut ApplyContext<'_>, uid: ScheduleUid) -> Option<Times
     waiting.sort_by_key(|firing| firing.phase != Phase::Blocked);
     for id in waiting.iter().map(|firing| firing.id) {
         let firing = cx.state.firing(id).cloned().expect("a cancellation ends no other firing");
-        cancel_missed(cx, &firing);
+        end_missed(cx, &firing, SkipReason::Coalesced);
     }
     Some(since).filter(|_| inherits && !waiting.is_empty())
 }

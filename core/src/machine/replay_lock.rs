@@ -136,6 +136,7 @@ fn is_busy(cx: &ApplyContext<'_>, group: &ConcurrencyGroup) -> bool {
             .schedule(*uid)
             .is_some_and(|schedule| schedule.unfinished > schedule.held + schedule.live_notifications),
         ConcurrencyGroup::Key(key) => cx.state.due().keyed(key).next().is_some(),
+        ConcurrencyGroup::Machine(..) => false,
     }
 }
 

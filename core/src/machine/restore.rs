@@ -221,7 +221,7 @@ fn record_orphan(cx: &mut ApplyContext<'_>, id: FiringId, orphan: OrphanedAttemp
 }
 
 /// Decides about an unfinished firing that the lost cluster may have run.
-fn resolve(cx: &mut ApplyContext<'_>, id: FiringId) {
+pub(super) fn resolve(cx: &mut ApplyContext<'_>, id: FiringId) {
     let (Some(firing), Some(gap)) = (cx.state.firing(id).cloned(), cx.state.gap.as_mut()) else { return };
     if let Some(orphan) = gap.orphans.get_mut(&id).filter(|orphan| !orphan.is_adopted) {
         orphan.is_adopted = true;

@@ -13,14 +13,14 @@ use super::decide::{self, Decision};
 use super::dropped::{self, Skip};
 use super::lifecycle::{self, stamp, stop};
 use super::waiting::{self, WaitingFirings};
-use super::{ApplyContext, defer, finish, namespace, release, workers};
+use super::{ApplyContext, defer, finish, namespace, release, revision, workers};
 use crate::model::definition::{Definition, Overlap, ScheduleName};
 use crate::model::event::{Event, SkipReason};
 use crate::model::firing::{FiringResult, Phase};
 use crate::model::idempotency::{Precondition, RequestMeta};
 use crate::model::reply::{Change, Rejection, Reply, TickResult, WriteResult};
 use crate::model::schedule::{PAUSED_BY_DEFINITION, Schedule, ScheduleState, ScheduleVersion};
-use crate::primitives::format::{ReplayGate, Since};
+use crate::primitives::format::{Gate, ReplayGate, Since};
 use crate::primitives::id::{LogIndex, Revision, ScheduleUid};
 use crate::primitives::mutant::{self, Mutant};
 use crate::primitives::time::{Span, Timestamp};
@@ -187,11 +187,19 @@ pub(super) fn change_references(
         ScheduleState::Errored { reason } => cx.emit(Event::Errored { uid, reason: reason.clone() }),
         ScheduleState::Active | ScheduleState::Paused { .. } => {}
     }
+    revision::after_edit(cx, uid);
     Ok(())
 }
 
 fn check_put(cx: &ApplyContext<'_>, command: &PutSchedule) -> Result<(), Rejection> {
     command.definition.check().map_err(|errors| Rejection::Invalid(errors[0].detail.as_str().into()))?;
+    let Definition { target, policy, .. } = &*command.definition;
+    let needs_line =
+        target.is_for_every_worker() && !matches!(policy.overlap, Overlap::Allow | Overlap::Skip);
+    if needs_line && !cx.has(Gate::MachinesWait) {
+        let why = "until all nodes are upgraded, deliver: every_worker needs the overlap allow or skip";
+        return Err(Rejection::Invalid(why.into()));
+    }
     let before = cx.state.named(&command.name).map(|schedule| &**schedule);
     check(before, command.condition, command.seen)?;
     workers::check_selections(cx, before, &command.definition)?;
@@ -282,12 +290,16 @@ fn create(cx: &mut ApplyContext<'_>, command: &PutSchedule, uid: ScheduleUid) ->
     WriteResult { uid, revision, updated_index: cx.commit.index, change: Change::Created }
 }
 
-/// Pauses an active schedule if its new definition is paused.
+/// Pauses a schedule that has work to do if its new definition is paused.
 fn pause_by_definition(cx: &mut ApplyContext<'_>, command: &PutSchedule, uid: ScheduleUid) {
-    let is_active = cx.state.schedule(uid).is_some_and(|schedule| schedule.is_active());
-    if command.definition.paused && is_active {
+    let has_work = cx.state.schedule(uid).is_some_and(|schedule| {
+        let has_last_runs = schedule.state == ScheduleState::Finished && schedule.unfinished > 0;
+        schedule.is_active() || has_last_runs && cx.has(Gate::PauseStopsWaiting)
+    });
+    if command.definition.paused && has_work {
         let paused = ScheduleState::Paused { note: PAUSED_BY_DEFINITION.into(), until: None };
         stop(cx, uid, paused, &command.request.by);
+        waiting::pause(cx, uid, WaitingFirings::AUTO, &command.request.by);
     }
 }
 
@@ -348,6 +360,7 @@ fn edit(
         stop(cx, uid, paused, &command.request.by);
     }
     defer::review_one(cx, uid);
+    revision::after_edit(cx, uid);
     pause_by_definition(cx, command, uid);
     lifecycle::remove_if_done(cx, uid);
     Ok(WriteResult { uid, revision, updated_index: commit.index, change: Change::Changed })

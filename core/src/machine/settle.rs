@@ -1,4 +1,4 @@
-//! The end of an attempt, by a report or because its lease ended. The policy of the revision that fired
+//! The end of an attempt, by a report or because its lease ended. The policy of the revision that ran
 //! decides about a retry.
 
 use serde::{Deserialize, Serialize};
@@ -9,7 +9,7 @@ use super::finish::{self, emit_attempt_ended, end_firing};
 use super::{ApplyContext, late_report, lifecycle, phase, release, replay_lock, restore, waiting, workers};
 use crate::model::attempt::{AttemptEnd, AttemptReport, AttemptResult, Holder};
 use crate::model::definition::{Delivery, Overlap, Target};
-use crate::model::event::AfterAttempt;
+use crate::model::event::{AfterAttempt, SkipReason};
 use crate::model::firing::{Firing, FiringId, FiringResult, MayHaveRun, Phase};
 use crate::model::placement::Alternative;
 use crate::model::reply::{LeaseError, SettleResult};
@@ -19,6 +19,7 @@ use crate::primitives::format::{Gate, ReplayGate, Since};
 use crate::primitives::id::AttemptNumber;
 use crate::primitives::mutant::{self, Mutant};
 use crate::primitives::time::{Span, Timestamp};
+use crate::query::hold;
 use crate::state::due::HostKey;
 use crate::state::ping;
 
@@ -210,7 +211,7 @@ pub(super) fn end_attempt(
                 false => !firing.is_notification(),
             };
             if end == AttemptEnd::Reported(AttemptResult::Gone) && stands_for_schedule {
-                lifecycle::pause_by_rule(cx, id.uid, PAUSED_AS_GONE);
+                waiting::pause_by_rule(cx, id.uid, PAUSED_AS_GONE);
             }
             SettleResult::End(state)
         }
@@ -243,9 +244,16 @@ pub(super) fn end_overdue(cx: &mut ApplyContext<'_>, id: FiringId) -> bool {
     if firing.lease().is_some() || firing.begin_by > now || is_held {
         return false;
     }
+    let rules = cx.state.start_rules();
     // Without a leader, nothing can start. So the default time limit (without a `deadline`) counts from the
     // last change of leaders at the earliest.
-    let begin_by = firing.begin_by_from(cx.state.current_leader.since, cx.state.start_rules());
+    let begin_by = firing.begin_by_after_outage(cx.state.current_leader.since, rules);
+    // A permanent worker is expected back, so its firing only checks again that it still is one.
+    let begin_by = if workers::is_awaited(cx, &firing) {
+        begin_by.max(firing.begin_by_from(now, rules))
+    } else {
+        begin_by
+    };
     if begin_by > now {
         cx.state.change_firing(id, |firing| firing.begin_by = begin_by);
         return false;
@@ -264,8 +272,8 @@ pub(super) fn end_overdue(cx: &mut ApplyContext<'_>, id: FiringId) -> bool {
         lifecycle::remove_if_done(cx, id.uid);
     } else if let Some(target) = firing.definition.target.ping() {
         return fail(cx, &firing, &ping::absence(cx.state, &firing, target.grace));
-    } else if firing.missed_at(now, cx.state.queue_grace()).is_some() && firing.deadline() > now {
-        waiting::cancel_missed(cx, &firing);
+    } else if firing.missed_at(now, rules).is_some() && firing.deadline() > now {
+        waiting::end_missed(cx, &firing, hold::skip_reason(cx.state, &firing, SkipReason::TooLate, now));
         lifecycle::remove_if_done(cx, id.uid);
     } else {
         end_firing(cx, &firing, None, FiringResult::TimedOut);

@@ -39,6 +39,7 @@ use crate::primitives::format::{FormatVersion, ReplayGate, Since};
 use crate::primitives::id::{AttemptNumber, LogIndex, NodeId, Revision, ScheduleUid, SessionId};
 use crate::primitives::mutant::{self, Mutant};
 use crate::primitives::time::{Span, Timestamp};
+use crate::recurrence::period::Period;
 use crate::state::deployment::{Applications, Deployments, Generations, Processes};
 use crate::state::due::{DueIndex, Turns};
 use crate::state::join::Join;
@@ -161,6 +162,8 @@ struct LiveFiring {
     inherited_work: Since<12, Work>,
     claim: Since<12, Option<Claim>>,
     pending_report: Since<12, Option<Box<AttemptReport>>>,
+    excused: Since<12, Span>,
+    open_period: Since<12, Option<Box<Period>>>,
     phase: Phase,
 }
 
@@ -432,6 +435,8 @@ impl LiveFiring {
             inherited_work: firing.inherited_work,
             claim: firing.claim,
             pending_report: firing.pending_report.clone(),
+            excused: firing.excused,
+            open_period: firing.open_period.clone(),
             phase: firing.phase.clone(),
         }
     }
@@ -478,6 +483,8 @@ impl LiveFiring {
             inherited_work: self.inherited_work,
             claim: self.claim,
             pending_report: self.pending_report,
+            excused: self.excused,
+            open_period: self.open_period,
             phase,
         }
     }

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use super::dropped::{self, Canceller};
 use super::workers::{self, Recipients};
-use super::{ApplyContext, finish, lifecycle, maintenance, release, replay_admission, restore, waiting};
+use super::{ApplyContext, exclusion, finish, lifecycle, release, replay_admission, restore, waiting};
 use crate::model::definition::{Definition, Overlap};
-use crate::model::event::Event;
+use crate::model::event::{Event, SkipReason};
 use crate::model::firing::{Firing, FiringId, FiringKind, Lock, Phase, RunsFor, UpstreamResult, Work};
 use crate::model::trace::TraceContext;
 use crate::primitives::format::{Gate, Needs, ReplayGate, Since};
@@ -14,6 +14,7 @@ use crate::primitives::id::{AttemptNumber, Revision, ScheduleUid};
 use crate::primitives::mutant::{self, Mutant};
 use crate::primitives::time::{Span, Timestamp};
 use crate::query::admission::{self, Admission, NotAdmitted};
+use crate::query::hold;
 use crate::state::recovery_window::WorkOrigin;
 
 /// The data of a new firing.
@@ -67,25 +68,73 @@ pub(super) fn admit_and_start(
     if !cx.has(Gate::ExclusiveRuns) || mutant::is_on(Mutant::MergeBeforeAdmission) && mode == Overlap::Skip {
         return replay_admission::admit_and_start(cx, new, mode);
     }
-    let id = new.id;
-    let schedule = cx.state.schedule(id.uid).expect("a firing is asked for an existing schedule");
+    let schedule = cx.state.schedule(new.id.uid).expect("a firing is asked for an existing schedule");
     let mut firing = draft_as(cx, new, schedule.revision, schedule.definition.clone());
+    if firing.is_for_every_worker() {
+        return admit_on_each(cx, new, &firing, mode);
+    }
     let admission = admission::admit(cx.state, schedule, &mut firing, mode)?;
-    let recipients = match firing.is_for_every_worker() {
-        true => Some(workers::recipients(cx, id.uid, new.worker.as_ref(), mode, &admission.merges)?),
-        false => None,
-    };
+    carry_out(cx, firing, &admission, new.delay);
+    Ok(())
+}
 
-    // Nothing has changed up to here, and nothing can refuse the firing from here on.
-    let has_replaced = replace(cx, id.uid, &admission);
-    match recipients {
-        Some(recipients) => start_on_each(cx, new, recipients),
-        None => {
-            insert(cx, Firing { claim: Since(admission.claim), ..firing }, new.delay, admission.is_blocked)
+/// Admits a copy of a draft for each worker, with consecutive run numbers. The overlap rule can leave out some of them.
+fn admit_on_each(
+    cx: &mut ApplyContext<'_>,
+    new: &NewFiring,
+    draft: &Firing,
+    mode: Overlap,
+) -> Result<(), NotAdmitted> {
+    let schedule = cx.state.schedule(new.id.uid).expect("the draft has its definition");
+    let Recipients { present, away } = workers::listed(cx, schedule, new.worker.as_ref());
+    // Such a rule wants no old runs, but could not end those that wait.
+    let rule = schedule.definition.policy.catch_up;
+    let can_wait = rule.in_queue.0 || rule.window.is_none();
+    if present.is_empty() && !can_wait {
+        return Err(NotAdmitted::NoWorker);
+    }
+    let (mut admitted, mut refusal, mut id) = (Vec::new(), NotAdmitted::NoWorker, new.id);
+    for (index, worker) in present.iter().chain(&away).enumerate() {
+        id = free_id(cx, id);
+        let mut firing = Firing { id, worker: Some(Box::new(worker.clone())), ..draft.clone() };
+        match admission::admit(cx.state, schedule, &mut firing, mode) {
+            Ok(admission) => {
+                admitted.push((firing, admission, index >= present.len() && !can_wait));
+                id.run.0 += 1;
+            }
+            Err(NotAdmitted::NamespaceLimit) => return Err(NotAdmitted::NamespaceLimit),
+            Err(why) => refusal = why,
         }
     }
+    if admitted.is_empty() {
+        return Err(refusal);
+    }
+    for (firing, admission, is_missed) in admitted {
+        let id = firing.id;
+        carry_out(cx, firing, &admission, new.delay);
+        if let Some(firing) = cx.state.firing(id).filter(|_| is_missed).cloned() {
+            finish::end_for_absence(cx, &firing);
+            release::after(cx, &firing);
+        }
+    }
+    Ok(())
+}
+
+/// Returns the first run from `id` on that is not in use. An earlier trigger for its time can have some of the numbers.
+pub(super) fn free_id(cx: &ApplyContext<'_>, mut id: FiringId) -> FiringId {
+    while cx.state.firing(id).is_some() {
+        id.run.0 += 1;
+    }
+    id
+}
+
+/// Creates an admitted firing. Nothing has changed up to here, and nothing can refuse it from here on.
+fn carry_out(cx: &mut ApplyContext<'_>, firing: Firing, admission: &Admission, delay: Span) {
+    let id = firing.id;
+    let has_replaced = replace(cx, id.uid, admission);
+    insert(cx, Firing { claim: Since(admission.claim), ..firing }, delay, admission.is_blocked);
     if !has_replaced && admission.queued_since.is_none() {
-        return Ok(());
+        return;
     }
     let firing = cx.state.firing(id).cloned().expect("an entry that replaces a firing also creates one");
     let is_in_line = firing.phase == Phase::Ready || firing.waits_for_its_job();
@@ -95,7 +144,6 @@ pub(super) fn admit_and_start(
     }
     // What it was to wait for may be gone.
     release::after(cx, &firing);
-    Ok(())
 }
 
 /// Ends or stops the firings that an admitted one of the schedule `uid` replaces. Returns true if it ends any.
@@ -104,9 +152,12 @@ fn replace(cx: &mut ApplyContext<'_>, uid: ScheduleUid, admission: &Admission) -
     let read = |cx: &ApplyContext<'_>, id| {
         cx.state.firing(id).cloned().expect("a cancellation ends no other firing")
     };
-    for merged in &admission.merges {
+    // The end of one run changes what the others seem to wait for.
+    let why = |run| hold::skip_reason(cx.state, run, SkipReason::Coalesced, cx.commit.at);
+    let reasons: Vec<_> = admission.merges.iter().map(|run| why(run)).collect();
+    for (merged, reason) in admission.merges.iter().zip(reasons) {
         assert!(merged.is_idle() && merged.work() == Work::Live, "{:?} cannot be merged", merged.id);
-        waiting::cancel_missed(cx, &read(cx, merged.id));
+        waiting::end_missed(cx, &read(cx, merged.id), reason);
     }
     for id in &admission.cancels {
         cancel_for(cx, uid, &read(cx, *id));
@@ -122,29 +173,6 @@ pub(super) fn cancel_for(cx: &mut ApplyContext<'_>, uid: ScheduleUid, firing: &F
     finish::cancel(cx, firing, Canceller::Overlap);
     if firing.id.uid != uid {
         lifecycle::remove_if_done(cx, firing.id.uid);
-    }
-}
-
-/// Creates a firing for each worker, with consecutive run numbers.
-pub(super) fn start_on_each(
-    cx: &mut ApplyContext<'_>,
-    new: &NewFiring,
-    Recipients { present, away }: Recipients,
-) {
-    let mut id = new.id;
-    let mut start_for = |worker| {
-        // An earlier trigger for this time can have used some of the numbers.
-        while cx.state.firing(id).is_some() {
-            id.run.0 += 1;
-        }
-        start(cx, &NewFiring { id, worker: Some(worker), ..new.clone() });
-        cx.state.firing(id).cloned()
-    };
-    for worker in present {
-        start_for(worker);
-    }
-    for firing in away.into_iter().filter_map(start_for).collect::<Vec<_>>() {
-        finish::end_for_absence(cx, &firing);
     }
 }
 
@@ -204,6 +232,8 @@ pub(super) fn draft_as(
         inherited_work: Since(if cx.has(Gate::ExclusiveRuns) { new.inherited_work } else { Work::Live }),
         claim: Since(None),
         pending_report: Since(None),
+        excused: Since(Span::ZERO),
+        open_period: Since(None),
         phase: Phase::Ready,
         definition,
     }
@@ -213,23 +243,26 @@ pub(super) fn draft_as(
 pub(super) fn insert(cx: &mut ApplyContext<'_>, mut firing: Firing, delay: Span, is_blocked: bool) {
     let (id, now, rules) = (firing.id, cx.commit.at, cx.state.start_rules());
     assert!(id.scheduled_at <= now, "a firing was created before its scheduled time");
-    let mut from = now.max(id.scheduled_at + delay);
+    let (from, freeze) = (now.max(id.scheduled_at + delay), cx.state.freeze_of(&firing, now));
     if is_blocked {
         firing.phase = Phase::Blocked;
-    } else if let Some(until) = maintenance::held_until(cx, &firing).filter(|until| *until > from) {
-        (from, firing.phase) = (until, Phase::Waiting { until });
+    } else if let Some(until) = freeze.map(|freeze| freeze.until).filter(|until| *until > from) {
+        firing.phase = Phase::Waiting { until };
     } else if from > now && firing.definition.target.ping().is_none() {
         (firing.phase, firing.has_own_wait) =
             (Phase::Waiting { until: from }, Since(cx.has(ReplayGate::OwnWaits)));
     }
+    if cx.has(Gate::LateStartLimits) && firing.kind.is_scheduled() {
+        let jitter = if firing.kind == FiringKind::Scheduled { delay } else { from.since(now) };
+        let frozen =
+            freeze.filter(|freeze| freeze.run_once.0).map_or(Span::ZERO, |freeze| freeze.until.since(now));
+        firing.excused = Since(jitter.max(frozen));
+        firing.open_period = Since(exclusion::first_period(cx, &firing, jitter));
+    }
     if let Some(claim) = firing.claim.0.as_mut().filter(|_| firing.phase != Phase::Ready) {
         claim.reserved_until = None;
     }
-    firing.begin_by = match firing.phase {
-        Phase::Blocked if firing.waits_for_its_job() => firing.start_limit(now, rules.grace),
-        Phase::Blocked => firing.deadline(),
-        Phase::Ready | Phase::Waiting { .. } | Phase::Running(_) => firing.begin_by_from(from, rules),
-    };
+    firing.begin_by = firing.begin_by_at(if is_blocked { now } else { from }, rules);
     cx.emit(Event::Fired {
         firing: id,
         revision: firing.revision,

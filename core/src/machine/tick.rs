@@ -8,8 +8,11 @@ use serde::{Deserialize, Serialize};
 
 use super::alerts::problem;
 use super::decide::{self, Decision, Fire};
+use super::exclusion::{self, OpenPeriod};
 use super::follow_up::{self, FireFollowUp};
-use super::{ApplyContext, defer, fixed_delay, join, lease, lifecycle, release, schedule, settle, timers};
+use super::{
+    ApplyContext, defer, fixed_delay, join, lease, lifecycle, release, revision, schedule, settle, timers,
+};
 use crate::model::event::{Event, SkipReason};
 use crate::model::firing::{FiringId, FiringKind};
 use crate::model::placement::Alternative;
@@ -47,6 +50,8 @@ pub struct Tick {
     pub alternatives: Since<9, Vec<Alternative>>,
     /// `cluster.failover_grace` of the leader, if the state has another one.
     pub failover_grace: Since<11, Option<Span>>,
+    /// When the late runs of schedules with exclusions can start.
+    pub open_periods: Since<12, Vec<OpenPeriod>>,
 }
 
 impl Tick {
@@ -66,6 +71,7 @@ impl Tick {
             && self.overdue.is_empty()
             && self.chains.is_empty()
             && self.timers.0 == 0
+            && self.open_periods.0.is_empty()
     }
 }
 
@@ -114,6 +120,7 @@ pub(super) fn tick(cx: &mut ApplyContext<'_>, command: &Tick) -> Reply {
         if !settle::end_lease(cx, *firing, *attempt, alternative) {
             ticked.stale += 1;
         }
+        revision::after_attempt(cx, *firing);
     }
     for firing in &command.overdue {
         let was_reserved = release::end_reservation(cx, *firing);
@@ -132,6 +139,11 @@ pub(super) fn tick(cx: &mut ApplyContext<'_>, command: &Tick) -> Reply {
     for end in &command.pause_ends {
         end_pause(cx, end, &mut ticked);
     }
+    for item in &command.open_periods.0 {
+        if !(rules_current && exclusion::open(cx, item)) {
+            ticked.stale += 1;
+        }
+    }
     // Follow-ups come last, because they need scheduled times that the decisions of this tick have not used.
     for item in &command.chains {
         if !(rules_current && follow_up::fire(cx, item)) {
@@ -140,6 +152,7 @@ pub(super) fn tick(cx: &mut ApplyContext<'_>, command: &Tick) -> Reply {
     }
     join::begin_checks(cx);
     ticked.timers = Since(timers::fire_due(cx, command.timers.0));
+    ticked.skipped += cx.events.iter().filter_map(skipped_run).count() as u64;
     if ticked.skipped > 0 && cx.has(ReplayGate::SkipsByReason) {
         ticked.skipped_by_reason = Since(SkipReason::ALL.map(|reason| skipped_as(cx, reason)));
     }
@@ -157,13 +170,19 @@ fn extend_start_limits(cx: &mut ApplyContext<'_>, stalled_for: Span) {
         .filter(|it| it.lease().is_none() && it.begin_by <= now);
     let waiting = waiting.filter(|it| !(mutant::is_on(Mutant::StallCancelsQueued) && it.can_be_missed()));
     let rules = cx.state.start_rules();
-    let limits: Vec<_> = waiting.map(|it| (it.id, it.begin_by_from(now, rules).min(at_most))).collect();
+    let limits: Vec<_> =
+        waiting.map(|it| (it.id, it.begin_by_after_outage(now, rules).min(at_most))).collect();
     for (id, begin_by) in limits {
         cx.state.change_firing(id, |firing| firing.begin_by = begin_by);
     }
 }
 
-/// Returns the number of times that this log entry has skipped for a reason.
+/// Returns the reason if a row skips a run that has waited.
+const fn skipped_run(event: &Event) -> Option<SkipReason> {
+    if let Event::AttemptEnded { outcome, .. } = event { outcome.skip_reason() } else { None }
+}
+
+/// Returns the number of times and runs that this log entry has skipped for a reason.
 fn skipped_as(cx: &ApplyContext<'_>, wanted: SkipReason) -> u64 {
     let count = |event: &Event| {
         if let Event::Skipped { reason, count, .. } = event
@@ -171,7 +190,7 @@ fn skipped_as(cx: &ApplyContext<'_>, wanted: SkipReason) -> u64 {
         {
             *count
         } else {
-            0
+            u64::from(skipped_run(event) == Some(wanted))
         }
     };
     cx.events.iter().map(count).sum()

@@ -11,17 +11,16 @@ use serde::{Deserialize, Serialize};
 use super::alerts::notice;
 use super::{ApplyContext, finish, lifecycle, release};
 use crate::model::attempt::{AttemptEnd, AttemptResult};
-use crate::model::definition::{Definition, NoticeKind, Overlap, WorkerSelection};
+use crate::model::definition::{Definition, NoticeKind, WorkerSelection};
 use crate::model::event::Event;
 use crate::model::firing::Firing;
 use crate::model::idempotency::RequestMeta;
 use crate::model::queue::Namespaces;
 use crate::model::reply::{Rejection, Reply};
 use crate::model::schedule::Schedule;
-use crate::primitives::format::{Needs, ReplayGate, Since};
+use crate::primitives::format::{Gate, Needs, ReplayGate, Since};
 use crate::primitives::id::ScheduleUid;
 use crate::query;
-use crate::query::admission::NotAdmitted;
 use crate::query::worker::Job;
 use crate::state::notice::MAX_NAMED_WORKERS;
 use crate::state::outliers::OutlierKey;
@@ -91,7 +90,7 @@ pub struct ResumeWorker {
 /// The workers that get a firing of one scheduled time.
 pub(super) struct Recipients {
     pub(super) present: Vec<Arc<str>>,
-    /// Permanent workers that are away. Their firings only record that.
+    /// Permanent workers that are away.
     pub(super) away: Vec<Arc<str>>,
 }
 
@@ -145,54 +144,48 @@ pub(super) fn check_selections(
     Err(Rejection::Limit(why.into()))
 }
 
-/// Returns the workers that get a firing of a schedule with `deliver: every_worker`: the live ones, or the
-/// `only` one of a re-run. The overlap rule counts for each worker: all modes except `allow` leave out those
-/// that have an unfinished firing of the schedule, apart from those that are `gone`. Fails if none is left.
-pub(super) fn recipients(
-    cx: &ApplyContext<'_>,
-    uid: ScheduleUid,
-    only: Option<&Arc<str>>,
-    mode: Overlap,
-    gone: &[Arc<Firing>],
-) -> Result<Recipients, NotAdmitted> {
-    let (mut workers, away) = match (only, cx.state.schedule(uid)) {
-        (Some(worker), _) => (vec![worker.clone()], Vec::new()),
-        (None, Some(schedule)) => by_presence(cx, schedule),
-        (None, None) => Default::default(),
-    };
-    if workers.is_empty() {
-        return Err(NotAdmitted::NoWorker);
+/// Returns the workers that get a firing of a schedule with `deliver: every_worker`: the listed ones that serve it, or the
+/// `only` one of a re-run.
+pub(super) fn listed(cx: &ApplyContext<'_>, schedule: &Schedule, only: Option<&Arc<str>>) -> Recipients {
+    if let Some(worker) = only {
+        return Recipients { present: vec![worker.clone()], away: Vec::new() };
     }
-    if mode != Overlap::Allow {
-        let unfinished = cx
-            .state
-            .live_firings_of(uid)
-            .filter(|firing| !firing.is_notification() && gone.iter().all(|it| it.id != firing.id));
-        let busy: BTreeSet<&str> =
-            unfinished.filter_map(|firing| firing.worker.as_deref()).map(|worker| &**worker).collect();
-        workers.retain(|worker| !busy.contains(&**worker));
-    }
-    if workers.is_empty() { Err(NotAdmitted::Overlap) } else { Ok(Recipients { present: workers, away }) }
+    let listed = cx.state.workers_of(&schedule.definition).into_iter().flat_map(|names| names.iter());
+    let serving = listed.filter(|name| serves(cx, schedule, name)).cloned();
+    let (present, away) =
+        serving.partition(|name| permanent(cx, schedule, name).is_none_or(|worker| !worker.is_away));
+    Recipients { present, away }
 }
 
-/// Returns the listed workers that serve the namespace of a schedule: those that are present, and those that are away.
-/// Paused workers are in neither list.
-fn by_presence(cx: &ApplyContext<'_>, schedule: &Schedule) -> (Vec<Arc<str>>, Vec<Arc<str>>) {
-    let known = |name: &Arc<str>| {
-        let queue = schedule.definition.target.queue()?;
-        cx.state.roster.workers().get(&(queue.clone(), name.clone()))
+/// Returns true if a firing is only for one worker, which is expected to take it however long it is away.
+pub(super) fn is_awaited(cx: &ApplyContext<'_>, firing: &Firing) -> bool {
+    let Some((name, schedule)) = firing.worker.as_deref().zip(cx.state.schedule(firing.id.uid)) else {
+        return false;
     };
-    let listed = cx.state.workers_of(&schedule.definition).into_iter().flat_map(|names| names.iter());
-    let group = group_of(&schedule.definition);
-    let needs_admission = Job::of_schedule(schedule).needs_admission(cx.state);
-    let serves = |name: &&Arc<str>| {
-        let served = group.as_ref().and_then(|group| cx.state.live_namespaces(group, name));
-        served.map_or(!needs_admission, |served| served.includes(schedule.name.namespace()))
-            && known(name).is_none_or(|worker| worker.profile.serves(schedule))
-            && !cx.state.is_paused_for(&schedule.definition, name)
-    };
-    let serving = listed.filter(serves);
-    serving.cloned().partition(|name| known(name).is_none_or(|worker| !worker.is_away))
+    cx.has(Gate::MachinesWait)
+        && cx.state.workers_of(&schedule.definition).is_some_and(|names| names.binary_search(name).is_ok())
+        && permanent(cx, schedule, name).is_some()
+        && serves(cx, schedule, name)
+}
+
+fn permanent<'a>(
+    cx: &'a ApplyContext<'_>,
+    schedule: &Schedule,
+    name: &Arc<str>,
+) -> Option<&'a Arc<PermanentWorker>> {
+    cx.state.roster.workers().get(&(schedule.definition.target.queue()?.clone(), name.clone()))
+}
+
+/// Returns true if a listed worker serves the namespace of a schedule, and is not paused.
+fn serves(cx: &ApplyContext<'_>, schedule: &Schedule, name: &Arc<str>) -> bool {
+    let is_admitted =
+        match group_of(&schedule.definition).and_then(|group| cx.state.live_namespaces(&group, name)) {
+            Some(served) => served.includes(schedule.name.namespace()),
+            None => !Job::of_schedule(schedule).needs_admission(cx.state),
+        };
+    is_admitted
+        && permanent(cx, schedule, name).is_none_or(|worker| worker.profile.serves(schedule))
+        && !cx.state.is_paused_for(&schedule.definition, name)
 }
 
 /// Permanent workers, each with what it could run.

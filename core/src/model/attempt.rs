@@ -6,7 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::primitives::format::Since;
-use crate::primitives::id::{AttemptNumber, FencingToken, NodeId};
+use crate::primitives::id::{AttemptNumber, FencingToken, NodeId, Revision};
 use crate::primitives::time::{Span, Timestamp};
 
 /// The maximum length of the error or output that is reported with an attempt, in bytes. Nodes keep the rest
@@ -67,6 +67,8 @@ pub struct Lease {
     pub fencing_token: FencingToken,
     /// See [`Firing::last_success`](super::firing::Firing::last_success).
     pub last_success: Since<11, Option<Timestamp>>,
+    /// The revision whose definition the attempt uses.
+    pub revision: Since<12, Option<Revision>>,
 }
 
 /// The report of a holder about its attempt.

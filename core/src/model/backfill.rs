@@ -6,6 +6,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::definition::{Overlap, ScheduleName};
+use crate::primitives::format::Since;
 use crate::primitives::id::{BackfillId, ScheduleUid};
 use crate::primitives::time::{Span, Timestamp};
 
@@ -80,6 +81,8 @@ pub struct Backfill {
     pub created_at: Timestamp,
     pub ended_at: Option<Timestamp>,
     pub by: Box<str>,
+    /// Whether a pause of its schedule holds it.
+    pub is_on_hold: Since<12, bool>,
 }
 
 impl Backfill {
@@ -88,9 +91,9 @@ impl Backfill {
         self.state == BackfillState::Running
     }
 
-    /// Returns true if it can create more firings now: it is running, and fewer than `max_in_flight` of its
+    /// Returns true if it can create more firings now: it is running, not held, and fewer than `max_in_flight` of its
     /// firings are unfinished.
     pub fn has_capacity(&self) -> bool {
-        self.is_running() && self.unfinished < self.plan.max_in_flight
+        self.is_running() && !self.is_on_hold.0 && self.unfinished < self.plan.max_in_flight
     }
 }

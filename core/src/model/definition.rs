@@ -157,11 +157,15 @@ impl Definition {
     /// Like [`Definition::catch_up`], for a log of this format version.
     pub(crate) fn catch_up_at(&self, format: FormatVersion) -> CatchUp {
         let rule = self.policy.catch_up;
-        let is_one_off = || !self.specs.is_empty() && self.single_times().count() == self.specs.len();
         let keeps_all = rule.window.is_none()
             && format.has(ReplayGate::OneOffsOutlastHolds)
-            && (rule.mode == CatchUpMode::All || rule.mode == CatchUpMode::Latest && is_one_off());
+            && (rule.mode == CatchUpMode::All || rule.mode == CatchUpMode::Latest && self.is_one_off());
         if keeps_all || self.fixed_delay().is_some() { CatchUp::UNLIMITED } else { rule }
+    }
+
+    /// Returns true if all its times are single ones.
+    pub fn is_one_off(&self) -> bool {
+        !self.specs.is_empty() && self.single_times().count() == self.specs.len()
     }
 
     /// Returns it with this as its only time, or without times.

@@ -17,6 +17,7 @@ use super::maintenance::Maintenance;
 use super::namespace::Limits;
 use super::queue::{Namespaces, QueueSettings};
 use super::schedule::ScheduleState;
+pub use super::skip::SkipReason;
 use super::token::Access;
 use crate::primitives::format::{FormatVersion, Needs, Since};
 use crate::primitives::id::{
@@ -29,7 +30,7 @@ use crate::recurrence::period::Period;
 /// The shortest gap between leaders that is recorded. A normal failover takes less.
 pub const MIN_OUTAGE: Span = Span::from_secs(1);
 
-/// The name under which `catch_up.in_queue` cancels firings. No user can have it.
+/// The name under which `catch_up.in_queue` has cancelled firings up to format version 11. No user can have it.
 pub const BY_CATCH_UP: &str = "campanile (catch_up)";
 /// The name under which a restore cancels firings and holds the cluster. No user can have it.
 pub const BY_RESTORE: &str = "campanile (restore)";
@@ -288,8 +289,10 @@ pub enum Event {
         firing: FiringId,
         attempt: AttemptNumber,
         report: AttemptReport,
-        /// How it changes the result of the firing. `None` if it does not count.
+        /// How it changes the result of a firing that has ended.
         correction: Since<5, Option<Correction>>,
+        /// Whether it is a success that decides the result of a firing that has not ended.
+        is_decisive: Since<12, bool>,
     },
     /// A firing is only for one worker (`deliver: every_worker`). Follows its [`Event::Fired`].
     WorkerAssigned { firing: FiringId, worker: Arc<str> },
@@ -438,6 +441,13 @@ pub enum AfterAttempt {
     },
 }
 
+impl AfterAttempt {
+    /// Returns the reason if the firing was skipped while it waited.
+    pub const fn skip_reason(self) -> Option<SkipReason> {
+        if let Self::End { state: FiringResult::Skipped(reason, _), .. } = self { Some(reason) } else { None }
+    }
+}
+
 /// The change of a result by the late report of a worker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Correction {
@@ -445,65 +455,6 @@ pub struct Correction {
     pub from: FiringResult,
     /// The result that replaces it.
     pub to: FiringResult,
-}
-
-/// The reason for which a scheduled time was skipped.
-#[derive(
-    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, IntoStaticStr, VariantNames,
-)]
-pub enum SkipReason {
-    /// It was in a pause.
-    PausedGap,
-    /// Another firing of the schedule was running.
-    Overlap,
-    /// It was missed for longer than the catch-up window, or the catch-up mode fires nothing.
-    TooLate,
-    /// A newer missed scheduled time fires instead.
-    Coalesced,
-    /// A user moved the watermark past it.
-    Superseded,
-    /// More scheduled times were missed than the catch-up limit allows.
-    Limit,
-    /// The number of waiting firings had reached `queue_limit`.
-    Backlog,
-    /// The schedule has `deliver: every_worker`, and there was no live worker.
-    NoWorker,
-    /// It was in a freeze.
-    Frozen(Needs<5>),
-    /// The namespace had reached its limit of firings.
-    NamespaceLimit(Needs<5>),
-}
-
-impl SkipReason {
-    /// The reasons of format version 6, in the order of the variants.
-    pub const ALL: [Self; 10] = [
-        Self::PausedGap,
-        Self::Overlap,
-        Self::TooLate,
-        Self::Coalesced,
-        Self::Superseded,
-        Self::Limit,
-        Self::Backlog,
-        Self::NoWorker,
-        Self::Frozen(Needs),
-        Self::NamespaceLimit(Needs),
-    ];
-
-    /// Returns the name in the API, the CLI and the metrics.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::PausedGap => "paused_gap",
-            Self::Overlap => "overlap",
-            Self::TooLate => "too_late",
-            Self::Coalesced => "coalesced",
-            Self::Superseded => "superseded",
-            Self::Limit => "limit",
-            Self::Backlog => "backlog",
-            Self::NoWorker => "no_worker",
-            Self::Frozen(_) => "frozen",
-            Self::NamespaceLimit(_) => "namespace_limit",
-        }
-    }
 }
 
 /// The position of the last row of a ledger, and the running hash up to it. If two replicas have different

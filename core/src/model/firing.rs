@@ -5,6 +5,7 @@
 
 mod claim;
 pub mod dead_letter;
+mod start_limit;
 mod work;
 
 use std::fmt;
@@ -16,15 +17,14 @@ use serde::{Deserialize, Serialize};
 pub use self::claim::Claim;
 pub(crate) use self::claim::{Line, Position};
 use self::dead_letter::DeadLetterRecord;
+pub(crate) use self::start_limit::StartRules;
 pub use self::work::Work;
 use super::attempt::{AttemptEnd, AttemptReport, AttemptResult, Lease};
-use super::definition::{
-    CatchUp, CatchUpMode, Deadline, Definition, Delivery, LEASE_WITHIN, Overlap, SEND_WITHIN, ScheduleName,
-    Target,
-};
+use super::definition::{Deadline, Definition, Delivery, Overlap, ScheduleName, Target};
 use super::placement::Placement;
+use super::skip::SkipReason;
 use super::trace::TraceContext;
-use crate::primitives::format::{FormatVersion, Gate, Needs, Since};
+use crate::primitives::format::{Needs, Since};
 use crate::primitives::id::{AttemptNumber, BackfillId, Epoch, LogIndex, RerunNumber, Revision, ScheduleUid};
 use crate::primitives::mutant::{self, Mutant};
 use crate::primitives::time::{Span, Timestamp};
@@ -214,9 +214,9 @@ pub const MAX_CHECKPOINT_BYTES: usize = 2_048;
 pub struct Firing {
     pub id: FiringId,
     pub kind: FiringKind,
-    /// The revision of the schedule at the decision.
+    /// The revision of its running or next attempt. See [`Firing::follows_edit`].
     pub revision: Revision,
-    /// The definition of that revision. Later edits do not change this firing.
+    /// The definition of that revision.
     pub definition: Arc<Definition>,
     /// When and where the log decided it.
     pub decided: CommitPoint,
@@ -238,7 +238,7 @@ pub struct Firing {
     pub begin_by: Timestamp,
     /// The only worker that can lease it (`deliver: every_worker`). Boxed, because few firings have one.
     pub worker: Option<Box<Arc<str>>>,
-    /// Whether a pause holds it. No attempt starts until the schedule is resumed.
+    /// Whether a pause holds it. No further attempt starts until the schedule is resumed.
     pub is_on_hold: Since<5, bool>,
     /// The key of its timer. A re-run keeps it.
     pub timer: Since<5, Option<Box<str>>>,
@@ -278,6 +278,10 @@ pub struct Firing {
     /// A report that takes effect when the running attempt ends: the late success of an earlier attempt, or the timeout of a
     /// gateway.
     pub pending_report: Since<12, Option<Box<AttemptReport>>>,
+    /// The part of its wait that does not count against `catch_up.window`, such as its jitter.
+    pub excused: Since<12, Span>,
+    /// See [`Firing::open_period`].
+    pub open_period: Since<12, Option<Box<Period>>>,
     pub phase: Phase,
 }
 
@@ -291,23 +295,6 @@ pub enum Lock {
     Claimed,
     /// Others can go ahead, because it waits for a retry, or its node or worker is out of contact.
     Yielded,
-}
-
-/// What decides, besides its definition, how long a firing can wait to start.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct StartRules {
-    /// See [`MachineState::queue_grace`](crate::state::MachineState::queue_grace).
-    pub(crate) grace: Span,
-    pub(crate) format: FormatVersion,
-}
-
-impl CatchUp {
-    /// Returns how long a firing can wait to start until it is cancelled. `grace` is the limit for the mode `none`.
-    pub fn window_in_queue(self, grace: Span) -> Option<Span> {
-        let expires = self.mode == CatchUpMode::None || mutant::is_on(Mutant::LatestRunExpires);
-        let window = if expires { Some(grace) } else { self.window };
-        window.filter(|_| self.in_queue.0)
-    }
 }
 
 /// The time, log index and leader epoch of a decision.
@@ -342,8 +329,8 @@ impl MayHaveRun {
     }
 }
 
-/// The schedules that the follow-ups of a firing name. A firing keeps its definition, so without their uids a rename
-/// would send its follow-ups nowhere, or to another schedule that has taken the name.
+/// The schedules that the follow-ups of a firing name. A running firing keeps its definition, so without their uids a
+/// rename would send its follow-ups nowhere, or to another schedule that has taken the name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Followers(pub(crate) Vec<(ScheduleName, ScheduleUid)>);
 
@@ -383,6 +370,8 @@ pub enum FiringResult {
     /// It was sent once (`at most once` delivery), and no response came. Or it may have run before a restore. A late
     /// report of a worker corrects it.
     Unknown,
+    /// It has waited, and has never started.
+    Skipped(SkipReason, Needs<12>),
 }
 
 impl FiringResult {
@@ -399,6 +388,8 @@ pub enum ConcurrencyGroup {
     Own(ScheduleUid),
     /// All schedules with this key.
     Key(Arc<str>),
+    /// The firings of a schedule with `deliver: every_worker` for one worker.
+    Machine(ScheduleUid, Arc<str>),
 }
 
 impl ConcurrencyGroup {
@@ -416,6 +407,26 @@ impl Firing {
 
     pub fn concurrency_group(&self) -> ConcurrencyGroup {
         ConcurrencyGroup::of(self.id.uid, &self.definition)
+    }
+
+    /// Returns the group in whose lines it waits.
+    pub(crate) fn waits_in(&self) -> ConcurrencyGroup {
+        match self.worker.as_deref() {
+            Some(worker) => ConcurrencyGroup::Machine(self.id.uid, worker.clone()),
+            None => self.concurrency_group(),
+        }
+    }
+
+    /// Returns true if its next attempt uses this later definition of its schedule.
+    ///
+    /// A notification has a definition of its own, and a job that sends pings may be running already. A retry continues
+    /// earlier work, so it follows only if the same kind of target gets it, and no checkpoint has to be understood.
+    pub fn follows_edit(&self, new: &Definition) -> bool {
+        let kind = |target: &Target| (std::mem::discriminant(target), target.is_for_every_worker());
+        let can_continue = self.checkpoint.0.is_none() && kind(&self.definition.target) == kind(&new.target);
+        self.is_idle()
+            && self.definition.target.ping().is_none()
+            && (self.counted_attempts() == 0 || can_continue)
     }
 
     /// Returns true if this is a notification about another firing. Notifications do not count for the
@@ -460,51 +471,6 @@ impl Firing {
     /// Returns its period, see [`RunsFor::period`].
     pub fn period(&self) -> Option<Period> {
         self.runs_for.0.as_ref()?.period
-    }
-
-    /// Returns the value of [`Firing::begin_by`] if the next attempt can start at `from`.
-    pub(crate) fn begin_by_from(&self, from: Timestamp, rules: StartRules) -> Timestamp {
-        if let Some(at) = self.missed_at(from, rules.grace) {
-            return at.min(self.deadline());
-        }
-        match (self.definition.policy.deadline, &self.definition.target) {
-            (_, Target::Ping(ping, _)) => (from + ping.grace).min(self.deadline()),
-            // The limits of a queue can delay a firing for any time.
-            (_, Target::Webhook(webhook)) if webhook.queue.0.is_some() => self.deadline(),
-            // So can the limits of the nodes, and no later run makes up for an item.
-            (_, Target::Webhook(_))
-                if self.work() == Work::Item && rules.format.has(Gate::ItemsOutlastLimits) =>
-            {
-                self.deadline()
-            }
-            (Deadline::Unset, Target::Webhook(_) | Target::Backup(..)) => from + SEND_WITHIN,
-            (Deadline::Unset, _) if self.worker.is_some() => from + LEASE_WITHIN,
-            _ => self.deadline(),
-        }
-    }
-
-    /// Returns true if it is for a time of the schedule, has not started, and `catch_up` applies to its wait.
-    pub(crate) fn can_be_missed(&self) -> bool {
-        self.kind.is_scheduled() && self.obeys_catch_up()
-    }
-
-    /// Returns true if it has not started, and `catch_up` applies to the waits of its schedule.
-    pub(crate) fn obeys_catch_up(&self) -> bool {
-        self.definition.policy.catch_up.in_queue.0
-            && self.counted_attempts() == 0
-            && (self.definition.target.queue().is_some() || self.is_queued_webhook.0)
-    }
-
-    /// Returns when `catch_up` cancels the firing if it is ready from `from` on, and does not start.
-    pub(crate) fn missed_at(&self, from: Timestamp, grace: Span) -> Option<Timestamp> {
-        let catch_up = Some(self.definition.policy.catch_up).filter(|_| self.can_be_missed())?;
-        let window = catch_up.window_in_queue(grace)?;
-        Some((self.id.scheduled_at + window).max(from + window.min(grace)))
-    }
-
-    /// Returns when its deadline or its window ends, if it is ready from `from` on.
-    pub(crate) fn start_limit(&self, from: Timestamp, grace: Span) -> Timestamp {
-        self.missed_at(from, grace).unwrap_or(Timestamp::NEVER).min(self.deadline())
     }
 
     /// Returns from when on its next attempt can start. `None` if it runs, or if another firing or a pause holds it.

@@ -13,22 +13,16 @@
 //! A freeze that has deferred a time ends like such an outage. With [`Deferral::run_once`], the newest time is never too
 //! late, and it stands for the older ones.
 
-use super::{Freezes, PlannerOptions};
+use super::{Freezes, PlannerOptions, jitter};
 use crate::machine::command::{Decision, Fire, Skip};
-use crate::model::definition::{CatchUp, CatchUpMode, Jitter};
+use crate::model::definition::{CatchUp, CatchUpMode};
 use crate::model::event::SkipReason;
 use crate::model::firing::FiringKind;
 use crate::model::maintenance::Deferral;
 use crate::model::schedule::Schedule;
 use crate::primitives::format::Needs;
-use crate::primitives::hash::mix;
 use crate::primitives::time::{Span, Timestamp};
 use crate::recurrence::occurrences::Occurrences;
-
-/// The maximum delay with `auto`.
-const MAX_AUTO_JITTER: Span = Span::from_secs(10);
-/// With `auto`, the maximum delay is one tenth of the time since the previous scheduled time.
-const AUTO_JITTER_DIVISOR: u64 = 10;
 
 /// What becomes of the times in a range, each list in order.
 #[derive(Default)]
@@ -51,10 +45,19 @@ pub(super) fn decide(
     now: Timestamp,
 ) -> Decision {
     let outcome = apply_rule(freezes, options, schedule.definition.catch_up(), series, from, now);
+    let grace = options.failover_grace;
+    // All missed runs get the same jitter, and the others wait for it, so that they keep their order.
+    let release = outcome
+        .late
+        .last()
+        .map(|last| now + jitter::after_wait(schedule, series, *last, now, grace))
+        .filter(|at| *at > now);
+    let wait = |scheduled_at| release.map_or(Span::ZERO, |at| at.since(scheduled_at));
+    let late = |scheduled_at| Fire { scheduled_at, kind: FiringKind::CatchUp, delay: wait(scheduled_at) };
     let on_time = |scheduled_at| Fire {
         scheduled_at,
         kind: FiringKind::Scheduled,
-        delay: jitter_delay(schedule, series, scheduled_at),
+        delay: jitter::delay(schedule, series, scheduled_at, scheduled_at, grace).max(wait(scheduled_at)),
     };
     let fire = outcome.late.into_iter().map(late).chain(outcome.fresh.into_iter().map(on_time)).collect();
     Decision { skips: outcome.skips, fire, ..empty(schedule, series, now.max(from)) }
@@ -162,11 +165,6 @@ fn ends_with_one_run(rule: CatchUp, freezes: &[Deferral]) -> bool {
     }
 }
 
-/// Missed times fire without jitter.
-fn late(scheduled_at: Timestamp) -> Fire {
-    Fire { scheduled_at, kind: FiringKind::CatchUp, delay: Span::ZERO }
-}
-
 /// Skips all times in a pause as one row, and continues from `now`.
 pub(super) fn skip_pause(schedule: &Schedule, series: &Occurrences, now: Timestamp) -> Decision {
     let mut decision = empty(schedule, series, now);
@@ -254,24 +252,4 @@ fn newest_of(series: &Occurrences, after: Timestamp, until: Timestamp, max: usiz
     .collect();
     instants.reverse();
     instants
-}
-
-/// Returns how long jitter delays the start of a firing. Its scheduled time does not change.
-///
-/// The delay is the same on every node and for every attempt, and ends
-/// before the next scheduled time.
-fn jitter_delay(schedule: &Schedule, series: &Occurrences, scheduled_at: Timestamp) -> Span {
-    let max = match schedule.definition.policy.jitter {
-        Jitter::Fixed(Span::ZERO) => return Span::ZERO,
-        Jitter::Fixed(max) => max,
-        Jitter::Auto => series.prev(scheduled_at).map_or(Span::ZERO, |previous| {
-            let part = scheduled_at.since(previous.at).as_millis() / AUTO_JITTER_DIVISOR;
-            Span::from_millis(part.min(MAX_AUTO_JITTER.as_millis()))
-        }),
-    };
-    let until_next =
-        series.next(scheduled_at).map_or(u64::MAX, |next| next.at.since(scheduled_at).as_millis() - 1);
-    let max = max.as_millis().min(until_next);
-    let seed = schedule.uid.0 ^ (scheduled_at.as_millis() as u64).rotate_left(32);
-    Span::from_millis(mix(seed) % (max + 1))
 }

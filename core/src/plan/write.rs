@@ -11,7 +11,7 @@ use crate::machine::command::{
 };
 use crate::model::definition::{Definition, ScheduleName};
 use crate::model::schedule::Schedule;
-use crate::primitives::format::Since;
+use crate::primitives::format::{Gate, Since};
 use crate::primitives::id::{LogIndex, ScheduleUid};
 use crate::primitives::time::{Span, Timestamp};
 use crate::recurrence::occurrences::SpecError;
@@ -125,7 +125,10 @@ impl Planner {
             name: wanted.name,
             note: options.note,
             until: options.until,
-            waiting: Since(options.waiting),
+            waiting: Since(match options.waiting {
+                WaitingFirings::Auto(_) if !state.has(Gate::PauseStopsWaiting) => WaitingFirings::Run,
+                chosen => chosen,
+            }),
             replace: Since(options.replace),
             request: wanted.request,
         })

@@ -100,10 +100,22 @@ pub enum Mutant {
     MergeBeforeAdmission,
     /// A success is rejected if a later attempt has started.
     OvertakenSuccessDropped,
+    /// A firing that waits keeps its definition after an edit.
+    WaitingRunKeepsDefinition,
+    /// A firing that waits gets the new command of an edit, but not its author.
+    EditLosesAuthor,
+    /// A pause does not hold the retry of an attempt that is running.
+    RetryStartsInPause,
+    /// A pause skips waiting one-off runs too.
+    PauseSkipsOneOff,
+    /// A run that has waited starts inside an exclusion.
+    LateRunIgnoresExclusion,
+    /// The window of a run starts again whenever its wait has another cause.
+    WindowRestarts,
 }
 
 impl Mutant {
-    pub const ALL: [Self; 38] = [
+    pub const ALL: [Self; 44] = [
         Self::NoDuplicateRefusal,
         Self::NoEpochCheck,
         Self::MarkBeforeCommit,
@@ -142,6 +154,12 @@ impl Mutant {
         Self::WaitingRunHoldsJob,
         Self::MergeBeforeAdmission,
         Self::OvertakenSuccessDropped,
+        Self::WaitingRunKeepsDefinition,
+        Self::EditLosesAuthor,
+        Self::RetryStartsInPause,
+        Self::PauseSkipsOneOff,
+        Self::LateRunIgnoresExclusion,
+        Self::WindowRestarts,
     ];
 
     /// Returns the name on command lines and in reports.
@@ -185,6 +203,12 @@ impl Mutant {
             Self::WaitingRunHoldsJob => "waiting-run-holds-job",
             Self::MergeBeforeAdmission => "merge-before-admission",
             Self::OvertakenSuccessDropped => "overtaken-success-dropped",
+            Self::WaitingRunKeepsDefinition => "waiting-run-keeps-definition",
+            Self::EditLosesAuthor => "edit-loses-author",
+            Self::RetryStartsInPause => "retry-starts-in-pause",
+            Self::PauseSkipsOneOff => "pause-skips-one-off",
+            Self::LateRunIgnoresExclusion => "late-run-ignores-exclusion",
+            Self::WindowRestarts => "window-restarts",
         }
     }
 

@@ -37,6 +37,11 @@ impl Timestamp {
     pub const fn next_millis(self) -> Self {
         Self(self.0.saturating_add(1))
     }
+
+    /// Returns the middle of the time from this one to a later one.
+    pub fn halfway_to(self, later: Self) -> Self {
+        self + Span::from_millis(later.since(self).as_millis() / 2)
+    }
 }
 
 impl Add<Span> for Timestamp {

@@ -21,7 +21,7 @@ use std::sync::Arc;
 
 use super::blocking;
 use crate::model::definition::{Overlap, Target};
-use crate::model::firing::{Claim, ConcurrencyGroup, Firing, FiringId, FiringKind, Line, Phase};
+use crate::model::firing::{Claim, ConcurrencyGroup, Firing, FiringId, FiringKind, Line, Phase, Work};
 use crate::model::schedule::Schedule;
 use crate::primitives::mutant::{self, Mutant};
 use crate::primitives::time::Timestamp;
@@ -60,15 +60,15 @@ pub(crate) fn admit(
     mode: Overlap,
 ) -> Result<Admission, NotAdmitted> {
     let now = new.decided.at;
-    let is_for_all = new.is_for_every_worker();
     let is_exempt = mutant::is_on(Mutant::AutoTakesNoLock)
         || mutant::is_on(Mutant::TriggerRunsBeside) && !new.kind.is_scheduled();
-    // `deliver: every_worker` applies the rule to each worker instead.
-    let mode = if is_for_all || mode == Overlap::AUTO && is_exempt { Overlap::Allow } else { mode };
-    new.claim.0 = new.new_claim().filter(|_| mode != Overlap::Allow);
+    let mode = if mode == Overlap::AUTO && is_exempt { Overlap::Allow } else { mode };
+    // A request can ask for `auto` although its schedule has a strict rule.
+    let is_free_item = mode == Overlap::AUTO && new.work() == Work::Item && new.shared_key().is_none();
+    new.claim.0 = new.new_claim().filter(|_| mode != Overlap::Allow && !is_free_item);
 
     let mut admission = merge::plan(state, new, mode);
-    let group = new.concurrency_group();
+    let group = new.waits_in();
     let is_full = match mode {
         Overlap::Allow => false,
         Overlap::Auto(_) => claim(state, schedule, new, &mut admission),
@@ -120,14 +120,14 @@ fn claim(state: &MachineState, schedule: &Schedule, new: &mut Firing, admission:
         let is_ahead = |other: &&Arc<Firing>| {
             other.phase == Phase::Blocked && (other.line() == Line::Past) == (new.line() == Line::Past)
         };
-        let waiting = || state.live_firings_of(schedule.uid).filter(is_ahead).count();
+        let waiting = || state.firings_of_job(new).filter(is_ahead).count();
         return admission.merges.is_empty() && schedule.held >= limit && waiting() >= limit as usize;
     }
     // If nobody has started the merged run, nobody will start this one.
     let was_passed_over =
         admission.merges.iter().any(|it| it.phase != Phase::Blocked && it.reserved_until().is_none());
     // Without a key, later firings have the same route, and wait anyway.
-    let needs_reservation = new.definition.concurrency_key.is_some() && !was_passed_over;
+    let needs_reservation = new.shared_key().is_some() && !was_passed_over;
     if let Some(claim) = new.claim.0.as_mut().filter(|_| needs_reservation) {
         claim.reserved_until = Some(now + blocking::reservation(state));
     }
@@ -145,7 +145,7 @@ fn queue(
     let gone = &admission.merges;
     let is_busy = blocking::is_busy(state, schedule, group, gone);
     let mut blocked =
-        state.due().blocked_in(group).filter(|id| gone.iter().all(|it| it.id != *id)).peekable();
+        blocking::waiting_in(state, group).filter(|other| gone.iter().all(|it| it.id != other.id)).peekable();
     admission.is_blocked = is_busy || blocked.peek().is_some();
     // The first blocked firing takes the place of the merged ones.
     let is_released = !is_busy && !gone.is_empty();
@@ -155,7 +155,7 @@ fn queue(
 
 /// Applies [`Overlap::Replace`] or [`Overlap::Terminate`].
 fn replace(state: &MachineState, new: &Firing, mode: Overlap, admission: &mut Admission) {
-    for other in replaced_by(state, new.id, &new.concurrency_group()) {
+    for other in replaced_by(state, new.id, &new.waits_in()) {
         if mode == Overlap::Replace && other.lease().is_some() {
             admission.stops.push(other.id);
         } else if admission.merges.iter().all(|merged| merged.id != other.id) {
@@ -168,11 +168,16 @@ fn replace(state: &MachineState, new: &Firing, mode: Overlap, admission: &mut Ad
 /// Returns the unfinished firings of a concurrency group, and those of the schedule of `new` in other groups. Blocked
 /// ones come first, so that cancelling the others does not release them.
 pub(crate) fn replaced_by(state: &MachineState, new: FiringId, group: &ConcurrencyGroup) -> Vec<Arc<Firing>> {
+    if let ConcurrencyGroup::Machine(uid, worker) = group {
+        let mut on_machine: Vec<_> = state.firings_on(*uid, worker.clone()).cloned().collect();
+        on_machine.sort_by_key(|firing| firing.phase != Phase::Blocked);
+        return on_machine;
+    }
     let of_schedule = state.live_firings_of(new.uid).filter(|firing| !firing.is_notification());
     let (blocked, started): (Vec<_>, Vec<_>) = of_schedule.partition(|firing| firing.phase == Phase::Blocked);
     let elsewhere = blocked.into_iter().filter(|firing| firing.concurrency_group() != *group).cloned();
     let keyed = match group {
-        ConcurrencyGroup::Own(_) => Vec::new(),
+        ConcurrencyGroup::Own(_) | ConcurrencyGroup::Machine(..) => Vec::new(),
         ConcurrencyGroup::Key(key) => state.due().keyed(key).filter(|id| id.uid != new.uid).collect(),
     };
     let find = |id| state.firing(id).cloned();

@@ -9,7 +9,8 @@
 //!
 //! So a run that waits for a worker, a retry, its jitter or the end of a hold blocks no run that could start.
 //!
-//! The strict overlap rules wait for more: for every firing that is not blocked itself (`is_busy`).
+//! The strict overlap rules wait for more: for every firing that is neither blocked itself nor held by a pause (`is_busy`).
+//! With `deliver: every_worker`, all this applies to each machine.
 
 use std::sync::Arc;
 
@@ -23,7 +24,7 @@ use crate::state::MachineState;
 /// state yet.
 pub fn blocker<'a>(state: &'a MachineState, waiter: &Firing, now: Timestamp) -> Option<&'a Arc<Firing>> {
     waiter.claim.0?;
-    let key = waiter.definition.concurrency_key.iter();
+    let key = waiter.shared_key().into_iter();
     let of_key = key.flat_map(|key| state.due().contenders(key, now)).filter_map(|id| state.firing(id));
     let blocks = |other: &&Arc<Firing>| blocks(other, waiter, now);
     let by_key = of_key.into_iter().find(blocks);
@@ -57,17 +58,20 @@ fn blocks(other: &Firing, waiter: &Firing, now: Timestamp) -> bool {
 }
 
 /// Returns the other unblocked runs that share the job of a firing.
-fn runs_of_job<'a>(state: &'a MachineState, firing: &Firing) -> impl Iterator<Item = &'a Arc<Firing>> {
+fn runs_of_job<'a>(
+    state: &'a MachineState,
+    firing: &Firing,
+) -> impl Iterator<Item = &'a Arc<Firing>> + use<'a> {
     let is_unblocked = state.firing(firing.id).is_some_and(|own| own.phase != Phase::Blocked);
     // The counters spare most jobs the search, and end it before a backlog.
     let others = match state.schedule(firing.id.uid) {
-        Some(schedule) if firing.work().is_whole() => {
+        Some(schedule) if firing.shares_job() => {
             schedule.unfinished - schedule.held - u32::from(is_unblocked)
         }
         Some(_) | None => 0,
     };
     let id = firing.id;
-    let all = (others > 0).then(|| state.live_firings_of(id.uid)).into_iter().flatten();
+    let all = (others > 0).then(|| state.firings_of_job(firing)).into_iter().flatten();
     let unblocked = all.filter(move |other| other.id != id && other.phase != Phase::Blocked);
     unblocked.take(others as usize).filter(|other| other.can_hold_job())
 }
@@ -94,7 +98,7 @@ pub(crate) fn first_in_line<'a>(
     now: Timestamp,
     can_start: impl Fn(&Firing) -> bool,
 ) -> &'a Arc<Firing> {
-    let (Some(key), Some(_)) = (&chosen.definition.concurrency_key, chosen.claim.0) else { return chosen };
+    let (Some(key), Some(_)) = (chosen.shared_key(), chosen.claim.0) else { return chosen };
     let mut first = chosen;
     for other in state.due().contenders(key, now).filter_map(|id| state.firing(id)) {
         if other.lease().is_some() {
@@ -107,6 +111,23 @@ pub(crate) fn first_in_line<'a>(
     first
 }
 
+/// Returns the first run of its key that precedes a scheduled run and whose wait has just ended, with the end of the
+/// reservation that it is entitled to. The end of a freeze or an exclusion releases several, and no log entry marks it.
+pub(crate) fn just_released(
+    state: &MachineState,
+    run: &Firing,
+    now: Timestamp,
+) -> Option<(FiringId, Timestamp)> {
+    let key = run.shared_key().filter(|_| run.claim.0.is_some() && run.kind.is_scheduled())?;
+    let others = state.due().contenders(key, now).filter_map(|id| state.firing(id));
+    let released =
+        others.filter(|other| other.is_unstarted_run() && other.precedes(run)).filter_map(|other| {
+            let Phase::Waiting { until } = other.phase else { return None };
+            Some((other, until + reservation(state))).filter(|(_, until)| *until > now)
+        });
+    released.min_by_key(|(other, _)| other.position()).map(|(other, until)| (other.id, until))
+}
+
 /// Returns true if a strict overlap rule blocks the firings of a schedule in a group, apart from those that are `gone`.
 ///
 /// The unblocked firings of the schedule count in every group, so an edit of its key starts no second one.
@@ -116,11 +137,34 @@ pub(crate) fn is_busy(
     group: &ConcurrencyGroup,
     gone: &[Arc<Firing>],
 ) -> bool {
-    let own_gone = gone.iter().filter(|firing| firing.phase != Phase::Blocked).count();
-    let inactive = schedule.held as usize + schedule.live_notifications as usize + own_gone;
-    let stays = |id: FiringId| gone.iter().all(|firing| firing.id != id);
-    schedule.unfinished as usize > inactive
-        || matches!(group, ConcurrencyGroup::Key(key) if state.due().keyed(key).any(stays))
+    let is_active = |firing: &Arc<Firing>| {
+        let can_progress = firing.lease().is_some() || firing.ready_at().is_some();
+        can_progress && gone.iter().all(|other| other.id != firing.id)
+    };
+    let is_active_run = |firing: &Arc<Firing>| is_active(firing) && !firing.is_notification();
+    let has_own = || match schedule.is_active() {
+        true => {
+            let own_gone = gone.iter().filter(|firing| firing.phase != Phase::Blocked).count();
+            schedule.unfinished as usize > (schedule.held + schedule.live_notifications) as usize + own_gone
+        }
+        // The counters do not know which firings a pause holds.
+        false => state.live_firings_of(schedule.uid).any(is_active_run),
+    };
+    match group {
+        ConcurrencyGroup::Own(_) => has_own(),
+        ConcurrencyGroup::Key(key) => {
+            has_own() || state.due().keyed(key).filter_map(|id| state.firing(id)).any(is_active)
+        }
+        ConcurrencyGroup::Machine(uid, worker) => state.firings_on(*uid, worker.clone()).any(is_active_run),
+    }
+}
+
+/// Returns the firings that wait in a group, apart from those that a pause holds.
+pub(crate) fn waiting_in<'a>(
+    state: &'a MachineState,
+    group: &'a ConcurrencyGroup,
+) -> impl Iterator<Item = &'a Arc<Firing>> {
+    state.due().blocked_in(group).filter_map(|id| state.firing(id)).filter(|firing| !firing.is_on_hold.0)
 }
 
 /// Returns the length of a reservation. It is long enough for workers to return after an outage, and so short that the

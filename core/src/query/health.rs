@@ -443,7 +443,8 @@ impl HealthContext<'_> {
 /// older.
 fn is_lost_after(failed_at: Timestamp, schedule: &Schedule, condition: &Condition, is_idle: bool) -> bool {
     let has_lost_last_time = schedule.newest_outcomes().next().is_some_and(|newest| {
-        newest.state == FiringResult::Cancelled || is_idle && newest.scheduled_at < schedule.watermark
+        matches!(newest.state, FiringResult::Cancelled | FiringResult::Skipped(..))
+            || is_idle && newest.scheduled_at < schedule.watermark
     });
     !matches!(condition.reason, Reason::Stuck | Reason::FollowUpMissing)
         && (condition.since > failed_at || has_lost_last_time)

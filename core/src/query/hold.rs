@@ -11,10 +11,11 @@ use strum::VariantArray;
 use super::QueueLimit;
 use super::worker::Job;
 use crate::model::definition::{CatchUp, Definition, ScheduleName};
+use crate::model::event::SkipReason;
 use crate::model::firing::{ConcurrencyGroup, Firing, FiringId, Phase};
 use crate::model::maintenance::{Maintenance, MaintenanceKind};
 use crate::model::schedule::{Schedule, ScheduleState};
-use crate::primitives::format::FormatVersion;
+use crate::primitives::format::{FormatVersion, Needs};
 use crate::primitives::time::Timestamp;
 use crate::query;
 use crate::state::MachineState;
@@ -90,7 +91,7 @@ impl Kind {
     /// Returns what holds of this kind do.
     pub const fn effects(self) -> Effects {
         let (times, timers, delays_retries, deadlines_run, excuses) = match self {
-            Self::Pause => (Times::Skipped, Timers::Stay, false, true, true),
+            Self::Pause => (Times::Skipped, Timers::Stay, true, true, true),
             Self::QueuePause => (Times::Wait, Timers::Stay, true, true, true),
             Self::Freeze => (Times::Skipped, Timers::Stay, true, true, true),
             Self::FreezeWithCatchUp => (Times::CatchUp, Timers::Stay, true, true, true),
@@ -215,14 +216,49 @@ pub fn for_next<'a>(state: &'a MachineState, schedule: &'a Schedule, now: Timest
 /// Returns what keeps the next attempt of a firing from starting at `now`.
 pub fn for_firing<'a>(state: &'a MachineState, firing: &'a Firing, now: Timestamp) -> Option<Hold<'a>> {
     match firing.phase {
-        _ if firing.is_on_hold.0 => Some(Hold::Pause(None)),
         Phase::Running(_) => None,
+        _ if firing.is_on_hold.0 => Some(Hold::Pause(None)),
         Phase::Blocked => Some(blocker(state, firing, now)),
         Phase::Ready | Phase::Waiting { .. } => (state
             .freeze_of(firing, now)
             .map(|freeze| Hold::Freeze(freeze)))
         .or_else(|| queue_pause(state, &firing.definition))
         .or_else(|| query::queue_limit(state, Job::of_firing(state, firing), now).map(Hold::QueueLimit)),
+    }
+}
+
+/// Returns why a run has not started, now that `catch_up` skips it. `overtaken` is the reason if it was not allowed to start,
+/// or if the cluster was down.
+pub(crate) fn skip_reason(
+    state: &MachineState,
+    run: &Firing,
+    overtaken: SkipReason,
+    now: Timestamp,
+) -> SkipReason {
+    // If it has waited for several things, the one that took more than half of the time counts.
+    let since = run.id.scheduled_at;
+    let is_most = |from: Timestamp, until: Timestamp| {
+        2 * until.since(from.max(since)).as_millis() > now.since(since).as_millis()
+    };
+    let last_end =
+        || state.schedule(run.id.uid)?.newest_outcomes().find(|past| past.attempts > 0)?.ended_at();
+    let has_started = |id| state.firing(id).is_some_and(|other| other.counted_attempts() > 0);
+    match for_firing(state, run, now) {
+        Some(Hold::Freeze(_)) => SkipReason::Frozen(Needs),
+        _ if state.freeze_of(run, since.halfway_to(now)).is_some() => SkipReason::Frozen(Needs),
+        _ if run.excluded_until().is_some_and(|until| is_most(since, until)) => overtaken,
+        _ if state.current_leader().last_outage.0.is_some_and(|it| is_most(it.from, it.until)) => overtaken,
+        Some(Hold::Overlap(Some(other)) | Hold::Key(other)) if has_started(other) => SkipReason::Overlap,
+        Some(Hold::Key(_)) => SkipReason::Overlap,
+        _ if run.claim.0.is_some()
+            && run.worker.is_none()
+            && last_end().is_some_and(|at| is_most(since, at)) =>
+        {
+            SkipReason::Overlap
+        }
+        _ if run.definition.target.queue().is_none() => SkipReason::Backlog,
+        _ if query::queue_limit(state, Job::of_firing(state, run), now).is_some() => SkipReason::Backlog,
+        _ => SkipReason::NoWorker,
     }
 }
 
@@ -235,8 +271,8 @@ fn blocker<'a>(state: &MachineState, blocked: &Firing, now: Timestamp) -> Hold<'
     if let Some(holder) = query::blocking::blocker(state, blocked, now.max(state.clock())).map(|it| it.id) {
         return if holder.uid == blocked.id.uid { Hold::Overlap(Some(holder)) } else { Hold::Key(holder) };
     }
-    let mut own = state.live_firings_of(blocked.id.uid).take(SEARCHED);
-    match (own.find(|live| live.phase != Phase::Blocked), blocked.concurrency_group()) {
+    let mut own = state.firings_of_job(blocked).take(SEARCHED);
+    match (own.find(|live| live.phase != Phase::Blocked), blocked.waits_in()) {
         (None, ConcurrencyGroup::Key(key)) => {
             state.due().keyed(&key).next().map_or(Hold::Overlap(None), Hold::Key)
         }

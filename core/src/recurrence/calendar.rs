@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use super::cron::wall::{DAY, LocalTime};
 use super::cron::zone::{FIRST, LAST, Zone, day_number};
+use crate::primitives::format::Since;
 use crate::primitives::time::Timestamp;
 
 /// The maximum number of dates and spans together.
@@ -43,6 +44,8 @@ pub struct Calendar {
     pub dates: Vec<i32>,
     /// The start (inclusive) and the end (exclusive) of each span. Ascending, with a gap between two spans.
     pub spans: Vec<(Timestamp, Timestamp)>,
+    /// Without `time_zone`: the zone of the dates for specs that have none, such as intervals. `None` means UTC.
+    pub fallback_zone: Since<12, Option<Box<str>>>,
 }
 
 /// Why a calendar is not valid.

@@ -26,6 +26,7 @@ mod zones;
 use std::fmt;
 
 use super::calendar::{Calendar, CalendarError, MAX_DESCRIPTION};
+use crate::primitives::format::Since;
 use crate::primitives::time::Timestamp;
 use component::Components;
 use expand::Expansion;
@@ -42,7 +43,7 @@ pub const MAX_WARNINGS: usize = 200;
 /// Converts a text into a calendar, with warnings about the parts that were not used, and the titles of the next
 /// events.
 ///
-/// The calendar has no time zone. Its dates apply in the zone of each schedule that uses it.
+/// The calendar has no time zone. Its dates apply in the zone of each schedule that uses it, or else in `X-WR-TIMEZONE`.
 /// Fails if the text is not iCalendar, is cut off or wrongly nested, or has more entries than a calendar can hold.
 pub fn read(text: &str, now: Timestamp) -> Result<(Calendar, Vec<IcalWarning>, Titles), IcalError> {
     if text.len() > MAX_TEXT {
@@ -59,7 +60,9 @@ pub fn read(text: &str, now: Timestamp) -> Result<(Calendar, Vec<IcalWarning>, T
         expansion.add(event, &mut warnings)?;
     }
     let (calendar, titles) = expansion.finish(&mut warnings);
-    let calendar = Calendar { description: shortened(&components.name).into(), ..calendar };
+    let zone = components.zones.resolve(None).ok().filter(|zone| !zone.ends_with("UTC"));
+    let (description, fallback_zone) = (shortened(&components.name).into(), Since(zone.map(Into::into)));
+    let calendar = Calendar { description, fallback_zone, ..calendar };
     if calendar.dates.is_empty() && calendar.spans.is_empty() {
         warnings.add(0, "nothing is excluded: no event was used");
     }

@@ -5,6 +5,7 @@
 
 mod exclusion;
 mod moved;
+mod open_period;
 mod part;
 
 use std::cell::Cell;
@@ -62,7 +63,7 @@ impl Occurrences {
         for (index, spec) in specs.iter().enumerate() {
             let bad = |error| SpecError { list: SpecList::Specs, index, error };
             let Some(source) = CompiledSpec::compile(spec, texts).map_err(bad)? else { continue };
-            let masks = CompiledExclusion::all(exclude, spec.time_zone(), calendars, texts)?;
+            let masks = CompiledExclusion::all(exclude, spec.own_zone(), calendars, texts)?;
             let part = Part { source, masks };
             let mover = Mover::new(&part, spec.time_zone(), window.if_excluded.0).map_err(bad)?;
             movers.extend(mover.map(|mover| (index, mover)));

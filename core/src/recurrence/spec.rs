@@ -67,10 +67,15 @@ pub enum Exclusion {
 impl Spec {
     /// Returns the time zone of this spec. It is UTC for intervals and single times.
     pub fn time_zone(&self) -> &str {
+        self.own_zone().unwrap_or("UTC")
+    }
+
+    /// Returns its time zone, if it is a kind of spec that has one.
+    pub fn own_zone(&self) -> Option<&str> {
         match self {
-            Self::Cron(cron) => &cron.time_zone,
-            Self::RRule(rule) => &rule.time_zone,
-            Self::Every { .. } | Self::At(_) | Self::FixedDelay(..) => "UTC",
+            Self::Cron(cron) => Some(&cron.time_zone),
+            Self::RRule(rule) => Some(&rule.time_zone),
+            Self::Every { .. } | Self::At(_) | Self::FixedDelay(..) => None,
         }
     }
 }

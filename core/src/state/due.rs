@@ -35,7 +35,7 @@ const FIRST: FiringId =
     FiringId { uid: ScheduleUid(0), scheduled_at: Timestamp::from_millis(i64::MIN), run: RerunNumber(0) };
 
 /// No firing has an earlier position.
-const FRONT: Position = (FIRST.scheduled_at, LogIndex(0), FIRST);
+const FRONT: Position = (FIRST.scheduled_at, LogIndex(0), FIRST.scheduled_at, FIRST);
 
 type Schedules = OrdMap<ScheduleUid, Arc<Schedule>>;
 
@@ -62,6 +62,8 @@ pub struct DueIndex {
     leases: OrdSet<(Timestamp, FiringId)>,
     /// For ticks: when a firing without a running attempt times out or loses its reservation, or a running one is slow.
     deadlines: OrdSet<(Timestamp, FiringId)>,
+    /// For ticks: when the [open period](Firing::open_period) of a firing ends.
+    open_periods: OrdSet<(Timestamp, FiringId)>,
     /// For ticks: when the replaced text of a secret is removed.
     secrets: OrdSet<(Timestamp, Arc<str>)>,
     /// For ticks: when a schedule is reported as missing (`expect_success_within`).
@@ -88,6 +90,8 @@ pub struct DueIndex {
     blocked_groups: OrdMap<(ScheduleUid, ConcurrencyGroup), u32>,
     /// Unfinished, unblocked firings of schedules with a concurrency key.
     keyed: OrdSet<(Arc<str>, Standing, FiringId)>,
+    /// Unfinished firings that are only for one worker.
+    by_machine: OrdSet<(ScheduleUid, Arc<str>, FiringId)>,
     /// The number of timers of each schedule that are being retried.
     retried_timers: OrdMap<ScheduleUid, u32>,
     /// For workers: their running firings that [may have crashed a worker](Firing::is_suspect) before.
@@ -134,9 +138,11 @@ impl DueIndex {
         if let Some(until) = wait_of(firing) {
             self.waits.insert((until, id));
         }
+        self.open_periods.extend(open_period_entry(firing));
+        self.by_machine.extend(machine_entry(firing));
         match &firing.phase {
             Phase::Blocked => {
-                self.blocked.insert(blocked_entry(firing));
+                self.blocked.insert(self.blocked_entry(firing));
                 self.count_blocked(firing, 1);
                 return;
             }
@@ -172,9 +178,11 @@ impl DueIndex {
         if let Some(until) = wait_of(firing) {
             self.waits.remove(&(until, id));
         }
+        open_period_entry(firing).iter().for_each(|entry| _ = self.open_periods.remove(entry));
+        machine_entry(firing).iter().for_each(|entry| _ = self.by_machine.remove(entry));
         match &firing.phase {
             Phase::Blocked => {
-                self.blocked.remove(&blocked_entry(firing));
+                self.blocked.remove(&self.blocked_entry(firing));
                 self.count_blocked(firing, -1);
                 return;
             }
@@ -204,14 +212,22 @@ impl DueIndex {
         let standing = match firing.ready_at() {
             _ if firing.lock.0 == Lock::Yielded => Standing::Yielded,
             _ if self.has_claims && firing.lease().is_some() => Standing::Running,
-            Some(at) if firing.claim.0.is_some() => Standing::Due(at),
+            Some(at) if firing.claim.0.is_some() && firing.worker.is_none() => Standing::Due(at),
             Some(_) | None => Standing::Passive,
         };
         Some((key, standing, firing.id))
     }
 
+    fn blocked_entry(&self, firing: &Firing) -> (ConcurrencyGroup, Line, Position) {
+        let position @ (since, index, _, id) = firing.position();
+        match self.has_claims {
+            true => (firing.waits_in(), firing.line(), position),
+            false => (firing.concurrency_group(), firing.line(), (since, index, Timestamp::EPOCH, id)),
+        }
+    }
+
     fn count_blocked(&mut self, firing: &Firing, by: i32) {
-        let key = (firing.id.uid, firing.concurrency_group());
+        let key = (firing.id.uid, self.blocked_entry(firing).0);
         match self.blocked_groups.get(&key).copied().unwrap_or(0).strict_add_signed(by) {
             0 => self.blocked_groups.remove(&key),
             count => self.blocked_groups.insert(key, count),
@@ -379,7 +395,8 @@ impl DueIndex {
         let secret = self.secrets.get_min().map(|(at, _)| *at);
         let success = self.successes.get_min().map(|(at, _)| *at);
         let timer = self.next_timer().map(|(at, _)| at);
-        [schedule, lease, deadline, secret, success, timer].into_iter().flatten().min()
+        let open_period = self.open_periods.get_min().map(|(at, _)| *at);
+        [schedule, lease, deadline, open_period, secret, success, timer].into_iter().flatten().min()
     }
 
     /// Returns a schedule that should have succeeded by `now`.
@@ -436,7 +453,7 @@ impl DueIndex {
         (next_group == group && *next_line == line).then_some(*position)
     }
 
-    /// Returns the groups in which a schedule has blocked firings.
+    /// Returns the groups in which a schedule has blocked firings, those of machines last.
     pub(crate) fn blocked_groups_of(&self, uid: ScheduleUid) -> impl Iterator<Item = &ConcurrencyGroup> {
         let from_schedule = self.blocked_groups.range((uid, ConcurrencyGroup::Own(ScheduleUid(0)))..);
         from_schedule.take_while(move |((other, _), _)| *other == uid).map(|((_, group), _)| group)
@@ -445,6 +462,17 @@ impl DueIndex {
     /// Returns the firings that a freeze with this end can hold.
     pub(crate) fn waiting_until(&self, until: Timestamp) -> impl Iterator<Item = FiringId> {
         self.waits.range((until, FIRST)..).take_while(move |(at, _)| *at == until).map(|(_, id)| *id)
+    }
+
+    /// Returns the firings of a schedule that are only for this worker.
+    pub(crate) fn on_machine(&self, uid: ScheduleUid, worker: Arc<str>) -> impl Iterator<Item = FiringId> {
+        let entries = self.by_machine.range((uid, worker.clone(), FIRST)..);
+        entries.take_while(move |(own, name, _)| *own == uid && *name == worker).map(|(.., id)| *id)
+    }
+
+    /// Returns the firings that have an [open period](Firing::open_period) by its end, the earliest first.
+    pub(crate) fn open_periods(&self) -> impl Iterator<Item = (Timestamp, FiringId)> + '_ {
+        self.open_periods.iter().copied()
     }
 
     /// Returns true if a worker runs a [suspect](Firing::is_suspect).
@@ -543,8 +571,12 @@ const fn wait_of(firing: &Firing) -> Option<Timestamp> {
     }
 }
 
-fn blocked_entry(firing: &Firing) -> (ConcurrencyGroup, Line, Position) {
-    (firing.concurrency_group(), firing.line(), firing.position())
+fn open_period_entry(firing: &Firing) -> Option<(Timestamp, FiringId)> {
+    Some((firing.open_period()?.until, firing.id))
+}
+
+fn machine_entry(firing: &Firing) -> Option<(ScheduleUid, Arc<str>, FiringId)> {
+    Some((firing.id.uid, firing.worker.as_deref()?.clone(), firing.id))
 }
 
 fn earliest_start(firing: &Firing) -> Timestamp {

@@ -19,7 +19,7 @@ const MAX_SEARCHED: usize = 100;
 /// The name under which the firings of all other namespaces are added up.
 const OTHER_NAMESPACES: &str = "other";
 
-/// All results, in the order of [`FiringResult`].
+/// The results that are counted. A skipped run counts with the skipped times instead.
 const RESULTS: [FiringResult; 5] = [
     FiringResult::Succeeded,
     FiringResult::Failed,
@@ -196,8 +196,8 @@ impl EndedFirings {
 
     fn count(&mut self, namespace: &str, result: FiringResult) {
         let name = if self.0.contains_key(namespace) { namespace } else { OTHER_NAMESPACES };
-        if let Some(counts) = self.0.get_mut(name) {
-            counts[result as usize] += 1;
+        if let Some((counts, index)) = self.0.get_mut(name).zip(RESULTS.iter().position(|it| *it == result)) {
+            counts[index] += 1;
         }
     }
 }

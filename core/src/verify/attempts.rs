@@ -199,12 +199,13 @@ impl TrackedFiring {
         report: Option<&AttemptReport>,
         outcome: AfterAttempt,
     ) -> Option<PartialViolation> {
-        // Without a lease, a firing can only end by its deadline, by a late success, or because it was cancelled.
+        // Without a lease, a firing can only end by its deadline, by a late success, or because it was cancelled or skipped.
         let needs_lease = match outcome {
             AfterAttempt::Retry { .. } => true,
-            AfterAttempt::End { state: FiringResult::Cancelled | FiringResult::TimedOut, .. } => {
-                report.is_some()
-            }
+            AfterAttempt::End {
+                state: FiringResult::Cancelled | FiringResult::Skipped(..) | FiringResult::TimedOut,
+                ..
+            } => report.is_some(),
             AfterAttempt::End { state: FiringResult::Succeeded, .. } if self.has_late_success => {
                 report.is_some()
             }

@@ -31,7 +31,11 @@ fn assert_waiting_is_reported(older: &str, then: &str) {
 #[test]
 #[ignore = "slow"]
 fn a_backlog_in_a_paused_queue_does_not_hide_a_firing_that_waits_in_another() {
-    assert_waiting_is_reported("trigger job", "pause-queue q\nput job queue=other overlap=allow");
+    // Retries stay in their queue if an edit changes the kind of target.
+    assert_waiting_is_reported(
+        "put job url=http://one via=q\ntrigger job\nbegin lease=1s",
+        "pause-queue q\nput job queue=other overlap=allow\nclock 12:00:30\ntick",
+    );
 }
 
 #[test]

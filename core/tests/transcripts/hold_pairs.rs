@@ -14,12 +14,12 @@ use crate::transcripts::transcript::Runner;
 /// and a row of the ledger says so.
 const FATES: &str = "
                     time      one-off   timer     retry     backfill  follow-up after     ping      every
-Pause               skipped   skipped   stays     runs      runs      skipped   skipped   skipped   skipped
+Pause               skipped   skipped   stays     waits     runs      skipped   skipped   skipped   skipped
 QueuePause          waits     waits     stays     waits     waits     waits     waits     runs      waits
 Freeze              skipped   skipped   stays     waits     waits     waits     waits     skipped   skipped
 FreezeWithCatchUp   waits     waits     stays     waits     waits     waits     waits     skipped   waits
-Overlap             waits     waits     waits     waits     waits     waits     waits     -         -
-Key                 waits     waits     waits     waits     waits     waits     waits     -         -
+Overlap             waits     waits     waits     waits     waits     waits     waits     -         waits
+Key                 waits     waits     waits     waits     waits     waits     waits     -         runs
 QueueLimit          waits     waits     waits     waits     waits     waits     waits     runs      waits
 NamespaceLimit      skipped   skipped   runs      runs      runs      skipped   skipped   skipped   skipped
 Upstream            -         -         runs      runs      -         runs      waits     -         -

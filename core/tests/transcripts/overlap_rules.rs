@@ -99,7 +99,7 @@ fn violation(machine: &Machine, may_overlap: bool) -> Option<String> {
     let mut waiting: BTreeMap<ConcurrencyGroup, Vec<&Firing>> = BTreeMap::new();
     let mut running: BTreeMap<ConcurrencyGroup, u32> = BTreeMap::new();
     let mut busy: BTreeMap<ScheduleUid, u32> = BTreeMap::new();
-    for firing in machine.live_firings() {
+    for firing in machine.live_firings().filter(|it| !it.is_on_hold.0 || it.lease().is_some()) {
         if firing.phase == Phase::Blocked {
             waiting.entry(firing.concurrency_group()).or_default().push(firing);
         } else {
@@ -107,9 +107,18 @@ fn violation(machine: &Machine, may_overlap: bool) -> Option<String> {
             *busy.entry(firing.id.uid).or_default() += 1;
         }
     }
-    let two = running.values().chain(busy.values()).any(|count| *count > 1);
-    if two && !may_overlap {
-        return Some(format!("two run at once: {running:?}, {busy:?}"));
+    // An edit or a resume can bring together firings that are ready. They still get no lease at the same time.
+    let is_unchanged =
+        |it: &Firing| machine.schedule(it.id.uid).is_some_and(|own| own.updated_index < it.decided.index);
+    let is_active = |it: &Firing| it.phase != Phase::Blocked && is_unchanged(it);
+    let has_lease = |it: &Firing| it.lease().is_some();
+    for (index, one) in machine.live_firings().enumerate().filter(|_| !may_overlap) {
+        let is_rival =
+            |it: &Firing| it.id.uid == one.id.uid || it.concurrency_group() == one.concurrency_group();
+        let runs_beside = |it: &Firing| has_lease(one) && has_lease(it) || is_active(one) && is_active(it);
+        if let Some(other) = machine.live_firings().take(index).find(|it| is_rival(it) && runs_beside(it)) {
+            return Some(format!("two run at once: {:?} and {:?}", one.id, other.id));
+        }
     }
     let schedules = |firings: &Vec<&Firing>| firings.iter().map(|it| it.id.uid).collect();
     let groups = waiting.iter().map(|(group, firings)| (group.clone(), schedules(firings))).collect();
@@ -153,7 +162,7 @@ fn a_chain_of_waits_must_end_at_a_running_firing() {
 fn finish_all(runner: &mut Runner, now: Timestamp) {
     for name in NAMES {
         runner.run(&format!("put {name} every=24h overlap=skip"));
-        runner.run(&format!("pause {name}"));
+        runner.run(&format!("pause {name} waiting=run"));
     }
     let mut now = now;
     for _ in 0..200 {

@@ -14,6 +14,7 @@ use campanile_core::model::queue::QueueOrder;
 use campanile_core::primitives::id::ScheduleUid;
 use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_testkit::seed::Rng;
+use campanile_testkit::step::missed_run;
 
 use crate::seed;
 use crate::transcripts::transcript::Runner;
@@ -82,15 +83,14 @@ fn run(rng: &mut Rng) -> usize {
     starts
 }
 
-/// Returns the firings that a line has created, started and cancelled.
+/// Returns the firings that a line has created, started and skipped.
 fn execute(runner: &mut Runner, line: &str) -> Vec<(&'static str, FiringId, Timestamp)> {
     let first = runner.rows.len();
     runner.execute(line);
     let rows = runner.rows[first..].iter().filter_map(|(_, row)| match &row.event {
         Event::Fired { firing, .. } => Some(("fired", *firing, row.at)),
         Event::AttemptStarted { firing, .. } => Some(("started", *firing, row.at)),
-        Event::Cancelled { firing, .. } => Some(("cancelled", *firing, row.at)),
-        _ => None,
+        event => missed_run(event).map(|firing| ("skipped", firing, row.at)),
     });
     rows.collect()
 }
@@ -131,7 +131,10 @@ fn put(rng: &mut Rng, name: &str) -> String {
         " every=7s window=8s in-queue",
     ]);
     let priority = rng.pick(&["", "", "", "", " priority=1", " priority=-1"]);
-    let overlap = rng.pick(&["", "", "", " lane=k", " lane=k", " overlap=queue_all", " overlap=skip"]);
+    // An edit to a strict rule leaves several firings ready. A node learns only from a second request which one can start.
+    let is_strict = ["a/z", "b/y"].contains(&name);
+    let overlap =
+        rng.pick(if is_strict { &[" overlap=queue_all", " overlap=skip"] } else { &["", " lane=k"] });
     format!("put {name} TARGET queue-limit=10000{times}{priority}{overlap}")
 }
 

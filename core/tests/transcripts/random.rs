@@ -195,6 +195,12 @@ fn random_sequences_find_the_known_bugs() {
         (Mutant::WaitingRunHoldsJob, "could start, but waits"),
         (Mutant::MergeBeforeAdmission, "was merged into no run"),
         (Mutant::OvertakenSuccessDropped, "has not counted"),
+        (Mutant::WaitingRunKeepsDefinition, "with the wrong definition"),
+        (Mutant::EditLosesAuthor, "does not name its namespace"),
+        (Mutant::RetryStartsInPause, "has started in a pause"),
+        (Mutant::PauseSkipsOneOff, "nothing makes up for it"),
+        (Mutant::LateRunIgnoresExclusion, "inside an exclusion"),
+        (Mutant::WindowRestarts, "after its window"),
     ];
     let mut missed = Vec::new();
     for (bug, expected) in bugs {

@@ -63,6 +63,7 @@ fn verify_millis(seconds: u64) -> u128 {
                 until: scheduled_at + Span::from_secs(30),
                 fencing_token: FencingToken::of(index, n as usize),
                 last_success: Default::default(),
+                revision: Default::default(),
             };
             Event::AttemptStarted { firing: id(uid), lease }
         });

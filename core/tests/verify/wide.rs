@@ -58,7 +58,7 @@ fn put_calendar(name: &str, at: Timestamp, rng: &mut Rng) -> OperationKind {
         edge = from + 1 + rng.below(60) as i64;
         spans.push((Timestamp::from_millis(from * 1000), Timestamp::from_millis(edge * 1000)));
     }
-    let calendar = Calendar { description: "".into(), time_zone: None, dates: Vec::new(), spans };
+    let calendar = Calendar { spans, ..Calendar::default() };
     OperationKind::Queue(Box::new(Operation::PutCalendar(PutCalendar {
         name: name.into(),
         calendar: Arc::new(calendar),

@@ -84,6 +84,7 @@ impl World {
         let (at, ttl) = (self.log_time(), Span::from_secs(2));
         let most = if self.rough { self.rng.below(4) as usize } else { 100 };
         let item = |id, attempt: AttemptNumber| BeginAttempt {
+            revision: Default::default(),
             firing: id,
             attempt: AttemptNumber(attempt.0 + 1),
             ttl,

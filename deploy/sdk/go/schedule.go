@@ -127,7 +127,7 @@ type CatchUp struct {
 	// Window is how late a missed time can still run. The default is [Unlimited].
 	Window time.Duration
 	// InQueue applies the rule also to firings that wait for a worker, or with [Auto] for the previous run. It is on by
-	// default, except with Window, [QueueAll] or "max_firings". To turn it off, set Window, which can be [Unlimited].
+	// default, except with [QueueAll] or "max_firings" and no Window. To turn it off, set "catch_up" in [Schedule.Extra].
 	InQueue bool
 }
 

@@ -12,13 +12,14 @@
 pub mod crontab;
 pub mod dkron;
 mod go_cron;
+mod harmful_defaults;
 pub mod k8s;
 mod labels;
 pub(crate) mod names;
 mod spanned;
 pub mod systemd;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use campanile_api::parse_definition;
 use campanile_api::payload::JsonBody;
@@ -66,6 +67,8 @@ pub struct Import {
     pub diagnostics: Vec<Diagnostic>,
     /// The names that were derived from commands because the input has none. An earlier import may have stored others.
     pub derived: BTreeMap<ScheduleName, DerivedName>,
+    /// The lines that have the time zone of this machine, because nothing names one. An earlier import may have stored another.
+    pub in_machine_zone: BTreeSet<usize>,
 }
 
 /// The label with the source of an imported job. A line that is in several crontabs has all their sources, separated by commas.

@@ -45,6 +45,7 @@ use campanile_core::model::attempt::Holder;
 use campanile_core::model::definition::{Target, Webhook};
 use campanile_core::model::firing::Firing;
 use campanile_core::model::reply::LeaseError;
+use campanile_core::primitives::format::{Gate, Since};
 use campanile_core::primitives::id::AttemptNumber;
 use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_core::query;
@@ -205,7 +206,9 @@ impl Dispatcher {
         // Count the lease from before the request, so that it ends here no later than on any other node.
         let requested_at = Instant::now();
         let allowance = self.context.cluster.allowance();
+        let follows_edits = self.context.cluster.state().format_level().has(Gate::PresentDefinition);
         let item = |ready: &ReadyFiring| BeginAttempt {
+            revision: Since(follows_edits.then_some(ready.firing.revision)),
             firing: ready.firing.id,
             attempt: next_attempt(&ready.firing),
             ttl: lease_duration(&ready.firing, allowance),

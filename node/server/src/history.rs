@@ -35,10 +35,10 @@ use campanile_core::machine::Machine;
 use campanile_core::model::attempt::{AttemptReport, Lease};
 use campanile_core::model::definition::ScheduleName;
 use campanile_core::model::event::{AfterAttempt, Event, EventRow as CoreRow};
-use campanile_core::model::firing::FiringId;
+use campanile_core::model::firing::{FiringId, FiringResult};
 use campanile_core::primitives::format::Since;
 use campanile_core::primitives::id::{AttemptNumber, RerunNumber, ScheduleUid};
-use campanile_core::primitives::time::Timestamp;
+use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_raft::{runtime, versioned};
 use campanile_storage::StorageError;
 use campanile_storage::history::{Entry, History, Key, Order, Scan, Window};
@@ -279,6 +279,13 @@ impl HistoryStore {
                         history.settled =
                             Some((Some(report), AfterAttempt::End { state: correction.to, lateness }));
                     }
+                }
+                // A later attempt may still be running.
+                Event::ReportedLate { attempt, report, is_decisive: Since(true), .. }
+                    if attempt == number =>
+                {
+                    let end = AfterAttempt::End { state: FiringResult::Succeeded, lateness: Span::ZERO };
+                    history.settled = Some((Some(report), end));
                 }
                 _ => {}
             }

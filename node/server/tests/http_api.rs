@@ -21,6 +21,7 @@ mod fixed_delay;
 mod forwarding;
 mod holds;
 mod lanes;
+mod late_starts;
 mod lease_batch;
 mod leases;
 mod metrics;

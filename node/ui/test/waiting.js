@@ -76,7 +76,7 @@ test("a run that no worker took is missed, and can be run again", LIMIT, async (
     });
     const pollsFast = () => page.evaluate(() => globalThis.pollsFast());
     await find(page, "link", "1 missed").click();
-    await page.getByText("The run waited too long for a worker").waitFor();
+    await page.getByText("No worker took the run").waitFor();
     await page.getByLabel("Select all").check();
     await press(page, "Run selected");
     await confirm(page, "Start 1 run");

@@ -28,6 +28,7 @@ fn events(nth: u64) -> [Vec<u8>; 3] {
         until: later(60_009),
         fencing_token: FencingToken(INDEX + nth),
         last_success: Default::default(),
+        revision: Default::default(),
     };
     let report = AttemptReport {
         result: AttemptResult::Succeeded,

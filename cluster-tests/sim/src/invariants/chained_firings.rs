@@ -40,7 +40,7 @@ impl ChainedFirings {
             _ if self.notifications.contains(&id) || step.before.schedule(id.uid).is_none() => return,
             FiringResult::Succeeded => &definition.on_success,
             FiringResult::Failed | FiringResult::TimedOut | FiringResult::Unknown => &definition.on_failure,
-            FiringResult::Cancelled => return,
+            FiringResult::Cancelled | FiringResult::Skipped(..) => return,
         };
         let actions = action.as_deref().into_iter().flat_map(Action::items);
         self.open.extend(actions.map(|action| (id, action.schedule().cloned())));

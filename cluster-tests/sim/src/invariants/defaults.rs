@@ -6,12 +6,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use campanile_core::machine::Machine;
 use campanile_core::model::attempt::{Holder, Lease, NODE_LEASE};
-use campanile_core::model::event::{BY_CATCH_UP, Event, SkipReason};
+use campanile_core::model::event::{Event, SkipReason};
 use campanile_core::model::firing::Phase;
 use campanile_core::model::maintenance::MaintenanceKind;
 use campanile_core::model::schedule::Schedule;
 use campanile_core::primitives::id::ScheduleUid;
 use campanile_core::primitives::time::Timestamp;
+use campanile_testkit::step::missed_run;
 
 use super::{Findings, Invariant};
 use crate::fault::{Fault, FaultKind};
@@ -178,8 +179,10 @@ impl Invariant for FailuresSkipNothing {
                     continue;
                 }
                 Event::Skipped { uid, to, .. } => (*uid, *to),
-                Event::Cancelled { firing, by } if &**by == BY_CATCH_UP => (firing.uid, firing.scheduled_at),
-                _ => continue,
+                event => match missed_run(event) {
+                    Some(firing) => (firing.uid, firing.scheduled_at),
+                    None => continue,
+                },
             };
             let has_worker =
                 |job: &&Schedule| job.definition.target.queue().is_none_or(|it| &**it == plain::QUEUE);

@@ -38,7 +38,7 @@ impl Invariant for DurableSettles {
         }
         for row in step.rows {
             if let Event::AttemptEnded { firing, attempt, report: Some(report), .. }
-            | Event::ReportedLate { firing, attempt, report, correction: Since(Some(_)) } = &row.event
+            | Event::ReportedLate { firing, attempt, report, correction: Since(Some(_)), .. } = &row.event
             {
                 self.observed.insert((*firing, attempt.0), (step.seen, word(report.result)));
             }

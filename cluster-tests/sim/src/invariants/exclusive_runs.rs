@@ -6,7 +6,7 @@ use campanile_core::model::attempt::AttemptResult;
 use campanile_core::model::event::Event;
 use campanile_core::model::firing::FiringId;
 use campanile_core::primitives::id::ScheduleUid;
-use campanile_testkit::exclusion::{Exclusion, Step, Violation};
+use campanile_testkit::exclusion::{Exclusion, Violation};
 
 use super::defaults::{plain_job, plain_runs};
 use super::{Findings, Invariant};
@@ -25,19 +25,18 @@ impl Invariant for ExclusiveRuns {
     }
 
     fn step(&mut self, step: &CommittedEntry<'_>, found: &mut Findings) {
-        let &CommittedEntry { before, command, reply, rows, after, .. } = step;
-        match self.oracle.check(Step { before, command, reply, rows, after }) {
+        match self.oracle.check(step.as_step()) {
             Ok(()) => {}
             Err(Violation::Overlap(what)) => found.add(self.name(), || what),
             Err(Violation::Wait(what)) => found.add("a run that could start does", || what),
             Err(Violation::Merge(what)) => found.add("a merge creates a run", || what),
             Err(Violation::Success(what)) => found.add("a late success counts", || what),
         }
-        for row in rows {
+        for row in step.rows {
             let Event::AttemptEnded { firing, attempt, report: Some(report), .. } = &row.event else {
                 continue;
             };
-            let was_running = before.firing(*firing).is_some_and(|it| it.lease().is_some());
+            let was_running = step.before.firing(*firing).is_some_and(|it| it.lease().is_some());
             let has_ended = matches!(
                 report.result,
                 AttemptResult::Succeeded | AttemptResult::Failed | AttemptResult::Retry { .. }

@@ -61,7 +61,9 @@ impl LeasedJobsStart {
             result if !attempt.is_recorded_as_unstarted => {
                 Err(format!("has never started, and is recorded as {result:?}"))
             }
-            None | Some(FiringResult::Cancelled | FiringResult::TimedOut) => Ok(()),
+            None | Some(FiringResult::Cancelled | FiringResult::TimedOut | FiringResult::Skipped(..)) => {
+                Ok(())
+            }
             Some(_) if attempt.expired.is_some() && attempt.needs_no_rerun => Ok(()),
             Some(result) => Err(format!("has never started, has ended as {result:?}, and was not run again")),
         }
@@ -115,7 +117,7 @@ impl Invariant for LeasedJobsStart {
                     attempt.is_recorded_as_unstarted =
                         report.as_ref().is_some_and(|it| it.result == AttemptResult::NotSent);
                 }
-                Event::ReportedLate { firing, attempt, report, correction }
+                Event::ReportedLate { firing, attempt, report, correction, .. }
                     if report.result == AttemptResult::NotSent =>
                 {
                     let Some(attempt) = self.attempts.get_mut(&(*firing, attempt.0)) else { continue };

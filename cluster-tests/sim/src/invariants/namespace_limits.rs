@@ -7,10 +7,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use campanile_core::model::event::{AfterAttempt, BY_CATCH_UP, DropReason, Event, SkipReason};
+use campanile_core::model::event::{AfterAttempt, DropReason, Event, SkipReason};
 use campanile_core::model::firing::{FiringId, FiringKind};
 use campanile_core::model::namespace::Limits;
 use campanile_core::primitives::id::ScheduleUid;
+use campanile_testkit::step::missed_run;
 
 use super::settle_fencing::reports_missing_upstream;
 use super::{Findings, Invariant, is_for_further_worker};
@@ -21,7 +22,7 @@ use crate::history::CommittedEntry;
 pub(super) struct NamespaceLimits {
     namespaces: BTreeMap<String, Namespace>,
     names: BTreeMap<ScheduleUid, String>,
-    /// Whether the cluster has cancelled a firing in this entry, and has created none since.
+    /// Whether the cluster has cancelled or merged a firing in this entry, and has created none since.
     is_replacing: bool,
 }
 
@@ -62,6 +63,7 @@ impl NamespaceLimits {
     /// Counts an event, and returns what is wrong with it.
     fn observe(&mut self, step: &CommittedEntry<'_>, event: &Event) -> Option<&'static str> {
         let exceeds = |count: usize, max: Option<u64>| max.is_some_and(|max| count as u64 > max);
+        self.is_replacing |= missed_run(event).is_some();
         match event {
             Event::LimitsSet { namespace, limits, .. } => {
                 self.namespaces.entry(namespace.to_string()).or_default().limits = *limits;
@@ -90,7 +92,7 @@ impl NamespaceLimits {
                     .then_some("exceeds the timers")
             }
             Event::Cancelled { by, .. } => {
-                self.is_replacing = [BY_CATCH_UP, "campanile"].contains(&&**by);
+                self.is_replacing |= &**by == "campanile";
                 None
             }
             Event::Fired { firing, kind, timer, .. } => {

@@ -11,6 +11,7 @@ use campanile_core::model::event::{Event, SkipReason};
 use campanile_core::model::firing::{ConcurrencyGroup, Firing, FiringId, FiringKind, Phase, Work};
 use campanile_core::model::schedule::Schedule;
 use campanile_core::primitives::id::ScheduleUid;
+use campanile_testkit::step::missed_run;
 
 use super::{Findings, Invariant, scheduled_firing};
 use crate::history::CommittedEntry;
@@ -86,7 +87,17 @@ fn too_many_wait(step: &CommittedEntry<'_>, firing: &Firing) -> Option<String> {
         && step.after.schedule(uid).is_some_and(|schedule| schedule.held as usize > max);
     // A timer is never skipped, so any number of them can wait.
     let of_times = || step.after.due().blocked_in(&lane).filter(|id| !id.run.has_place()).count();
-    let waiting = if may_be_too_many { of_times() } else { 0 };
+    let on_machine = || {
+        step.after
+            .live_firings_of(uid)
+            .filter(|it| it.worker == firing.worker && it.phase == Phase::Blocked)
+            .count()
+    };
+    let waiting = match firing.worker {
+        Some(_) => on_machine(),
+        None if may_be_too_many => of_times(),
+        None => 0,
+    };
     (waiting > max).then(|| format!("{waiting} firings of {uid} wait, at most {max} may"))
 }
 
@@ -96,13 +107,13 @@ fn too_many_in_line(step: &CommittedEntry<'_>, new: &Firing) -> Option<String> {
     let can_be_refused =
         |it: &Firing| it.kind.is_scheduled() || matches!(it.kind, FiringKind::Manual | FiringKind::Rerun);
     let (uid, max) = (new.id.uid, new.definition.policy.max_blocked() as usize);
-    let replaces =
-        step.rows.iter().any(|row| matches!(row.event, Event::Cancelled { firing, .. } if firing.uid == uid));
+    let replaces = step.rows.iter().any(|row| missed_run(&row.event).is_some_and(|id| id.uid == uid));
     if !can_be_refused(new) || replaces || step.after.schedule(uid)?.held as usize <= max {
         return None;
     }
     let is_ahead = |it: &Firing| {
         it.phase == Phase::Blocked
+            && it.worker == new.worker
             && can_be_refused(it)
             && (it.work() == Work::Past) == (new.work() == Work::Past)
     };

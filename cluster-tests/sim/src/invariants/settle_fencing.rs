@@ -61,6 +61,10 @@ impl SettleFencing {
                     (None, AfterAttempt::Retry { .. }) => ended(step, *firing, row.at, true),
                     // A user, a newer firing or the deletion of the schedule cancelled it.
                     (None, AfterAttempt::End { state: FiringResult::Cancelled, .. }) => None,
+                    (None, AfterAttempt::End { state: FiringResult::Skipped(..), .. }) => {
+                        let is_running = step.before.firing(*firing).is_some_and(|it| it.lease().is_some());
+                        is_running.then(|| format!("{firing:?} was skipped while it ran"))
+                    }
                     (None, AfterAttempt::End { state: FiringResult::Succeeded, .. })
                         if self.succeeded.remove(firing) =>
                     {

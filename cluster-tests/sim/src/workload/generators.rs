@@ -58,7 +58,7 @@ pub fn manual(rng: &mut Rng) -> Value {
 fn run_on_every_worker(body: &mut Value, rng: &mut Rng) {
     body["target"] = queue(rng);
     body["target"]["queue"]["deliver"] = "every_worker".into();
-    body["overlap"] = rng.pick(&["allow", "skip"]).into();
+    body["overlap"] = if rng.percent(50) { rng.pick(&["allow", "skip"]).into() } else { overlap(rng) };
 }
 
 /// Generates a merge patch for a schedule.

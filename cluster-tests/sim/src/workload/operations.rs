@@ -262,7 +262,7 @@ fn pause(rng: &mut Rng, now: Timestamp) -> Value {
         0 => json!({}),
         1 => json!({ "note": "for a look" }),
         4 => {
-            json!({ "waiting": rng.pick(&["hold", "cancel"]), "until": later(now, 1_000 + rng.below(20_000)) })
+            json!({ "waiting": rng.pick(&["run", "hold", "cancel"]), "until": later(now, 1_000 + rng.below(20_000)) })
         }
         2 => json!({ "replace": true, "until": later(now, 1_000 + rng.below(20_000)) }),
         _ => json!({ "note": "for a while", "until": later(now, 1_000 + rng.below(20_000)) }),

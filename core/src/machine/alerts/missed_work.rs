@@ -92,7 +92,7 @@ pub(super) fn follow_up_dropped(cx: &mut ApplyContext<'_>, follow_up: &FollowUp,
     false
 }
 
-/// Records a firing that a rule has cancelled, and no user.
+/// Records a firing that a rule has cancelled or skipped, and no user.
 pub(in crate::machine) fn firing_cancelled(cx: &mut ApplyContext<'_>, firing: &Firing, reason: Reason) {
     record_loss(cx, firing.id.uid, Loss { since: firing.decided.at, count: 1, reason });
 }

@@ -18,7 +18,7 @@ use crate::model::maintenance::{Maintenance, MaintenanceKind};
 use crate::model::reply::Reply;
 use crate::model::retry::{MIN_RETRY_PERIOD, REPORTED_FAILURES};
 use crate::model::schedule::{Schedule, ScheduleState};
-use crate::primitives::format::{Needs, ReplayGate, Since};
+use crate::primitives::format::{Gate, Needs, ReplayGate, Since};
 use crate::primitives::id::{RerunNumber, ScheduleUid};
 use crate::primitives::time::{Span, Timestamp};
 use crate::state::notice::{About, Notice, ReportedNotice};
@@ -59,7 +59,7 @@ pub(in crate::machine) fn firing_ended(
         FiringResult::Failed | FiringResult::TimedOut | FiringResult::Unknown => {
             report(cx, (uid, Reason::Failed), Some(firing), worker, (1, failures.saturating_add(1)));
         }
-        FiringResult::Cancelled => {}
+        FiringResult::Cancelled | FiringResult::Skipped(..) => {}
         FiringResult::Succeeded => {
             let Some(schedule) = cx.state.schedule(uid) else { return };
             let is_expected = schedule.definition.policy.expect_success_within.is_some();
@@ -175,6 +175,10 @@ pub(in crate::machine) fn firing_is_slow(cx: &mut ApplyContext<'_>, firing: &Fir
 /// Adds a notice for a firing that is about to start late, unless its wait was reported. Jitter does not count.
 pub(in crate::machine) fn firing_started(cx: &mut ApplyContext<'_>, firing: &Firing) {
     let planned_at = match firing.phase {
+        // The jitter of a missed run counts from its decision, and an exclusion delays only a run that is late already.
+        Phase::Waiting { .. } if firing.has_own_wait.0 && cx.has(Gate::LateStartLimits) => {
+            firing.id.scheduled_at + firing.excused.0
+        }
         Phase::Waiting { until } => until,
         Phase::Ready | Phase::Running(_) | Phase::Blocked => firing.id.scheduled_at,
     };
@@ -188,7 +192,7 @@ pub(in crate::machine) fn firing_started(cx: &mut ApplyContext<'_>, firing: &Fir
     }
 }
 
-/// Adds a notice for skipped times, unless a user or a newer firing is the reason. `to` is the last of them.
+/// Records and reports skipped times. `to` is the last of them.
 pub(in crate::machine) fn times_skipped(
     cx: &mut ApplyContext<'_>,
     uid: ScheduleUid,
@@ -197,7 +201,12 @@ pub(in crate::machine) fn times_skipped(
     count: u64,
 ) {
     missed_work::times_skipped(cx, uid, reason, count);
-    let last = Some(FiringId { uid, scheduled_at: to, run: RerunNumber(0) });
+    skipped(cx, FiringId { uid, scheduled_at: to, run: RerunNumber(0) }, reason, count);
+}
+
+/// Adds a notice for skipped runs, unless a user or an outage is the reason.
+pub(in crate::machine) fn skipped(cx: &mut ApplyContext<'_>, last: FiringId, reason: SkipReason, count: u64) {
+    let (uid, last) = (last.uid, Some(last));
     match reason {
         SkipReason::PausedGap | SkipReason::Coalesced | SkipReason::Superseded | SkipReason::Frozen(_) => {}
         SkipReason::TooLate if cx.has(ReplayGate::TooLateAlerts) => {

@@ -112,10 +112,6 @@ impl Definition {
             report("/notify/email", format!("more than {MAX_ADDRESSES} addresses"), "use a mailing list");
         }
         check_target(&self.target, "/target", report);
-        if self.target.is_for_every_worker() && !matches!(policy.overlap, Overlap::Allow | Overlap::Skip) {
-            let detail = format!("{} is not possible with deliver: every_worker", policy.overlap.as_str());
-            report("/overlap", detail, "\"allow\", or \"skip\", which counts for each worker");
-        }
     }
 
     fn check_actions(&self, report: &mut impl FnMut(&str, String, &str)) {

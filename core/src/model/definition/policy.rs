@@ -19,7 +19,7 @@ use crate::recurrence::spec::Spec;
 pub const SEND_WITHIN: Span = Span::from_secs(3_600);
 
 /// How long a firing can wait for its only worker (`deliver: every_worker`) if the definition has no deadline. The
-/// firing then times out.
+/// firing then times out, unless that worker is permanent and in service.
 pub const LEASE_WITHIN: Span = Span::from_secs(600);
 
 /// How late a run can be before it counts as missed, unless `cluster.failover_grace` says otherwise.
@@ -167,7 +167,7 @@ pub struct CatchUp {
     pub mode: CatchUpMode,
     /// Older scheduled times are skipped as `too_late`. `None` means no limit.
     pub window: Option<Span>,
-    /// Whether the rule also applies to firings that wait to start. Those that it would skip are cancelled.
+    /// Whether the rule also applies to firings that wait to start.
     pub in_queue: Since<5, bool>,
 }
 
@@ -227,8 +227,8 @@ pub enum Delivery {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 pub enum Deadline {
     /// A webhook firing times out if no attempt could begin for [`SEND_WITHIN`]. Attempts, waits between retries and
-    /// waits for another firing do not count. With `deliver: every_worker`, a firing times out if its worker does not
-    /// lease it for [`LEASE_WITHIN`]. Other firings in queues never time out, because workers can be away.
+    /// waits for another firing do not count. With `deliver: every_worker`, a firing times out if an ephemeral
+    /// or paused worker does not lease it for [`LEASE_WITHIN`]. Other firings in queues never time out, because workers can be away.
     #[default]
     Unset,
     /// This long after the decision. No attempt begins later, and no lease lasts longer.

@@ -1,5 +1,7 @@
 //! The claim of a firing on its job and its concurrency key. [`crate::query::blocking`] has the rule.
 
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
 
 use super::{Firing, FiringId, Work};
@@ -35,21 +37,30 @@ pub(crate) enum Line {
     Past,
 }
 
-/// The order of the firings in a [`Line`].
-pub(crate) type Position = (Timestamp, LogIndex, FiringId);
+/// The order of the firings in a [`Line`]. Those of one log entry are in the order of their scheduled times.
+pub(crate) type Position = (Timestamp, LogIndex, Timestamp, FiringId);
 
 impl Firing {
     /// Returns a claim for it, unless it shares nothing with other firings.
     pub(crate) fn new_claim(&self) -> Option<Claim> {
-        let has_key = self.definition.concurrency_key.is_some();
-        let is_shared = self.work().is_whole() || has_key && !self.is_notification();
-        // The firings of `every_worker` run on different machines.
-        (is_shared && self.worker.is_none()).then_some(Claim::at(self.id.scheduled_at))
+        let is_shared = self.shares_job() || self.shared_key().is_some() && !self.is_notification();
+        is_shared.then_some(Claim::at(self.id.scheduled_at))
+    }
+
+    /// Returns the concurrency key for which it waits. The firings of `every_worker` run on different machines.
+    pub(crate) fn shared_key(&self) -> Option<&Arc<str>> {
+        self.definition.concurrency_key.as_ref().filter(|_| self.worker.is_none())
+    }
+
+    /// Returns true if it does the whole work of its job, or is an item that a strict overlap rule treats like that.
+    pub(crate) fn shares_job(&self) -> bool {
+        let is_strict = !matches!(self.definition.policy.overlap, Overlap::Allow | Overlap::Auto(_));
+        self.work().is_whole() || is_strict && self.work() == Work::Item
     }
 
     /// Returns true if it holds its job while it runs. A trigger or a backfill that was allowed to overlap does not.
-    pub(crate) const fn can_hold_job(&self) -> bool {
-        self.work().is_whole() && (self.claim.0.is_some() || self.kind.is_scheduled())
+    pub(crate) fn can_hold_job(&self) -> bool {
+        self.shares_job() && (self.claim.0.is_some() || self.kind.is_scheduled())
     }
 
     /// Returns true if a worker must not start it beside another such run of its job, whose lease may have ended.
@@ -77,6 +88,7 @@ impl Firing {
         (
             self.claim.0.map_or_else(|| self.queued_since(), |claim| claim.position),
             self.decided.index,
+            self.id.scheduled_at,
             self.id,
         )
     }

@@ -55,5 +55,15 @@ gates! {
         EarlyPingForDependents,
         /// The last run of `max_firings` does not give up its retries for a next one.
         LastRunKeepsRetries,
+        /// A firing that waits gets the present definition of its schedule.
+        PresentDefinition,
+        /// A pause stops the work that waits, and the retries of running attempts.
+        PauseStopsWaiting,
+        /// The exclusions and the window of a schedule limit when its runs start, whatever has made them wait.
+        LateStartLimits,
+        /// The firings of `deliver: every_worker` wait for their permanent worker, and each worker has its own line.
+        MachinesWait,
+        /// A waiting run that `catch_up` ends is skipped, with the cause of its wait.
+        MissedRunsAreSkipped,
     }
 }

@@ -93,7 +93,12 @@ impl World {
     fn begin(&mut self, at: i64) {
         let firing = self.firing();
         let attempt = AttemptNumber(firing.attempt.0 + 1);
-        let item = BeginAttempt { firing: firing.id, attempt, ttl: Span::from_secs(10) };
+        let item = BeginAttempt {
+            firing: firing.id,
+            attempt,
+            ttl: Span::from_secs(10),
+            revision: Default::default(),
+        };
         self.commit(at, Operation::LeaseOps(LeaseOps::begin(Holder::Node(NodeId(1)), vec![item])));
         assert!(self.firing().lease().is_some(), "no attempt started");
     }

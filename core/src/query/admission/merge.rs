@@ -19,7 +19,7 @@ pub(super) fn plan(state: &MachineState, new: &mut Firing, mode: Overlap) -> Adm
     if !can_merge {
         return Admission::default();
     }
-    let missed_since = state.roster().missed_since(new.id.uid);
+    let missed_since = missed_since(state, new);
     let Some((mut merges, since)) = overdue_runs(state, new) else {
         // Only one run stands for the missed ones. Another would still look overdue after that one has started.
         let has_heir =
@@ -41,11 +41,16 @@ fn overdue_runs(state: &MachineState, new: &Firing) -> Option<(Vec<Arc<Firing>>,
     }
     // A firing of this log entry has not waited yet.
     let has_waited = |run: &&Arc<Firing>| stands_for(new, run) && waits_from(run).is_some_and(|at| at < now);
-    let waiting: Vec<_> = state.live_firings_of(uid).filter(has_waited).cloned().collect();
+    let waiting: Vec<_> = state.firings_of_job(new).filter(has_waited).cloned().collect();
     let own = waiting.iter().flat_map(|run| [waits_from(run), run.queued_since.0.as_deref().copied()]);
     let since = own.flatten().min()?;
-    let since = state.roster().missed_since(uid).map_or(since, |missed| missed.min(since));
+    let since = missed_since(state, new).map_or(since, |missed| missed.min(since));
     (waited_until(state, new).since(since) > state.failover_grace()).then_some((waiting, since))
+}
+
+/// Returns since when no worker has taken a run of the schedule. That says nothing about one of its machines.
+fn missed_since(state: &MachineState, new: &Firing) -> Option<Timestamp> {
+    state.roster().missed_since(new.id.uid).filter(|_| new.worker.is_none())
 }
 
 /// Returns true if `new` makes a run unnecessary that has not started.
@@ -66,9 +71,12 @@ fn is_mergeable_follow_up(firing: &Firing) -> bool {
         && firing.definition.upstream().is_empty()
 }
 
-/// Returns from when on a run could start, if it did not wait for a worker, a node or its job. A strict overlap rule has
-/// its own way with the firings that it blocks.
+/// Returns from when on a run could start, if it did not wait for a worker, a node, its job or the end of an exclusion. A
+/// strict overlap rule has its own way with the firings that it blocks.
 fn waits_from(run: &Firing) -> Option<Timestamp> {
+    if run.excluded_until().is_some() && !run.is_on_hold.0 {
+        return Some(run.id.scheduled_at);
+    }
     let Some(claim) = run.claim.0 else { return run.ready_at() };
     let from =
         if run.phase == Phase::Blocked && !run.is_on_hold.0 { run.decided.at } else { run.ready_at()? };
@@ -95,7 +103,7 @@ fn waited_until(state: &MachineState, new: &Firing) -> Timestamp {
 fn inherited_position(state: &MachineState, new: &Firing, merges: &[Arc<Firing>]) -> Timestamp {
     let own =
         merges.iter().filter_map(|run| Some(run.claim.0?.position)).min().unwrap_or(new.id.scheduled_at);
-    let group @ ConcurrencyGroup::Key(key) = &new.concurrency_group() else { return own };
+    let group @ ConcurrencyGroup::Key(key) = &new.waits_in() else { return own };
     let oldest = merges.iter().map(|run| run.id.scheduled_at).min().unwrap_or(new.id.scheduled_at);
     let is_between = |run: &&Arc<Firing>| {
         run.id.uid != new.id.uid

@@ -28,7 +28,7 @@ impl CompiledExclusion {
     /// Compiles all exclusions for a spec in `time_zone`.
     pub(super) fn all(
         exclude: &[Exclusion],
-        time_zone: &str,
+        time_zone: Option<&str>,
         calendars: &impl CalendarLookup,
         texts: &mut ParseCache,
     ) -> Result<Vec<Self>, SpecError> {
@@ -44,19 +44,14 @@ impl CompiledExclusion {
 
     fn compile(
         exclusion: &Exclusion,
-        time_zone: &str,
+        time_zone: Option<&str>,
         calendars: &impl CalendarLookup,
         texts: &mut ParseCache,
     ) -> Result<Self, CronError> {
         match exclusion {
             Exclusion::Cron(cron) => texts.cron(cron).map(Self::Cron),
             Exclusion::Dates { dates, time_zone: own } => {
-                let calendar = Calendar {
-                    description: "".into(),
-                    time_zone: None,
-                    dates: dates.to_vec(),
-                    spans: Vec::new(),
-                };
+                let calendar = Calendar { dates: dates.to_vec(), ..Calendar::default() };
                 Dates::new(Arc::new(calendar), own.as_deref(), time_zone).map(Self::Dates)
             }
             Exclusion::Calendar { name, time_zone: own } => {
@@ -124,11 +119,15 @@ impl CompiledExclusion {
 impl Dates {
     /// Returns a calendar for a spec in `time_zone`. The zone of the exclusion (`own`) comes before that of the
     /// calendar.
-    fn new(mut calendar: Arc<Calendar>, own: Option<&str>, time_zone: &str) -> Result<Self, CronError> {
+    fn new(
+        mut calendar: Arc<Calendar>,
+        own: Option<&str>,
+        time_zone: Option<&str>,
+    ) -> Result<Self, CronError> {
         if own.is_some() && calendar.time_zone.is_some() {
             Arc::make_mut(&mut calendar).time_zone = None;
         }
-        let time_zone = own.unwrap_or(time_zone);
+        let time_zone = own.or(time_zone).or(calendar.fallback_zone.0.as_deref()).unwrap_or("UTC");
         let zone = calendar.time_zone.as_deref().unwrap_or(time_zone);
         if known_zone(zone) {
             return Ok(Self { time_zone: time_zone.into(), calendar });

@@ -60,7 +60,7 @@ const LINES: &[(u64, &str)] = &[
     (1, "(restate most=(1|2|9)|drop-before <checkpoint>)"),
     // Schedules
     (2, "delete <known><condition><request>"),
-    (3, "pause <known>[ until=<later>][ replace][ waiting=(hold|cancel)][ note=why]<request>"),
+    (3, "pause <known>[ until=<later>][ replace][ waiting=(run|hold|cancel)][ note=why]<request>"),
     (3, "resume <known>[ catch-up]<request>"),
     (
         4,
@@ -125,6 +125,32 @@ const LINES: &[(u64, &str)] = &[
         1,
         "put a/z every=2s queue=p command at-most-once[ auto-retry]\ntrigger a/z\ntake p\n\n\
         settle <last-attempt> retry[ not-before=<later>]",
+    ),
+    // Runs that start late
+    (
+        2,
+        "put a/z every=(2s|5s|20s) exclude=c (queue=r|url=http://one)[ jitter=2s][ lane=k][ overlap=<overlap>][ catch-up=latest window=unlimited in-queue]\n\
+        clock <later>\ntick\n\ncalendar c spans=(<now>|<later>)..<minute>\nrefresh\nclock <later>[\ntick]\n(take r|begin)",
+    ),
+    (
+        2,
+        "put a/z every=5s queue=p window=8s in-queue overlap=<overlap>[ jitter=2s]\nclock <later>\ntick\ntake p\n\n\
+        clock <later>[\npause a/z\nresume a/z][\ntick]\nsettle <last-attempt> ok\ntake p",
+    ),
+    (
+        2,
+        "put a/z queue=q command\ntrigger a/z[ payload=1]\nput a/z (queue=q command restricted|<target>)<policy>\n<take>",
+    ),
+    (
+        2,
+        "put a/z queue=p[ overlap=<overlap>]\ntrigger a/z\ntake p\n(pause a/z|put a/z <target><policy>)\n\n\
+        [extend <last-attempt> ttl=5s checkpoint=1\n]settle <last-attempt> retry\nclock <later>\ntake p",
+    ),
+    (1, "put a/z at=<soon> queue=r catch-up=latest window=unlimited\nclock <later>\ntick\npause a/z"),
+    (
+        2,
+        "workers p added=w,v\nroster p present=w\nput a/z every=(2s|5s) queue=p every-worker overlap=<overlap>[ catch-up=latest window=unlimited in-queue]\n\
+        [roster p away=w\n]clock <later>\ntick\n\nclock <later>\ntick\ntake p worker=(w|v) max=9",
     ),
     // Attempts
     (1, "contact (<attempt>|<attempt>|<old-attempt>) (lost|lost|regained)"),
@@ -348,9 +374,9 @@ impl Generator {
     fn start(&mut self, runner: &Runner) -> Option<String> {
         let version = if self.rng.one_in(5) { FormatVersion::PREVIOUS } else { FormatVersion::NEWEST };
         let start = "tables (1|2|2|3|3|8)[ replies=6]\nsettings grace=(3s|10s) max-catch-up=(2|5) instants-per-tick=(3|30)\n\
-            clock 12:00:00\nleader\nrefresh\nput-secret s text=one\ncalendar c dates=2026-01-02\n\
+            clock 12:00:00\nleader\nrefresh\nput-secret s text=one\ncalendar c dates=2026-01-02\n\n\
             put a/x <definition>\nput a/y <definition>\nput <name> <definition>";
-        Some(format!("start-at-version {version}\n{}", self.expand(start, runner)?))
+        Some(format!("start-at-version {version}\n{}", self.step(start, runner)?))
     }
 
     fn line(&mut self, runner: &Runner) -> Option<String> {

@@ -7,9 +7,7 @@ use campanile_core::machine::command::{CancelFiring, Command, Operation, Request
 use campanile_core::machine::invariant;
 use campanile_core::machine::recreate::Recreated;
 use campanile_core::machine::snapshot::{MachineSnapshot, SkimmedSnapshot};
-use campanile_core::model::event::{
-    AfterAttempt, BY_CATCH_UP, DISMISS_FAILURE, DropReason, Event, EventRow, SkipReason,
-};
+use campanile_core::model::event::{AfterAttempt, DISMISS_FAILURE, DropReason, Event, SkipReason};
 use campanile_core::model::firing::{FiringId, FiringResult};
 use campanile_core::model::follow_up::FollowUpAction;
 use campanile_core::model::reply::{LeaseError, Rejection, Reply};
@@ -18,7 +16,10 @@ use campanile_core::primitives::id::{LogIndex, RerunNumber, ScheduleUid};
 use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_core::query::health::{self, GRACE_PERIOD, HealthContext, LONG_GRACE_PERIOD, Reason};
 use campanile_storage::{Kind, codec};
-use campanile_testkit::exclusion::{Exclusion, Step};
+use campanile_testkit::exclusion::Exclusion;
+use campanile_testkit::late_start::LateStart;
+pub use campanile_testkit::step::Step as Entry;
+use campanile_testkit::step::missed_run;
 use serde::Serialize;
 use strum::VariantNames;
 
@@ -33,27 +34,6 @@ use super::sessions::Sessions;
 use super::tasks::FollowUpTargets;
 use super::{incidents, shares};
 
-/// One applied log entry.
-pub struct Entry<'a> {
-    pub before: &'a Machine,
-    pub command: &'a Command,
-    pub reply: &'a Reply,
-    pub rows: &'a [EventRow],
-    pub after: &'a Machine,
-}
-
-impl Entry<'_> {
-    /// Returns true if the promises apply that the changelog of format 11 marks with "(all nodes)".
-    pub fn has_format_11(&self) -> bool {
-        self.before.format_level().0 >= 11
-    }
-
-    /// Like [`Entry::has_format_11`], for the next format.
-    pub fn has_format_12(&self) -> bool {
-        self.before.format_level().0 >= 12
-    }
-}
-
 /// The name of a list, and of one of its cases.
 pub type Case = (&'static str, &'static str);
 
@@ -67,6 +47,7 @@ pub struct Audit {
     attempt_input: AttemptInput,
     pub latest: Latest,
     pub exclusion: Exclusion,
+    late_start: LateStart,
     placements: Placements,
     sessions: Sessions,
     queue_limits: QueueLimits,
@@ -148,9 +129,9 @@ impl Audit {
         self.a_repeated_request_acts_once(entry);
         self.health_follows_the_results(entry);
         self.tables_have_their_sizes(entry);
-        let &Entry { before, command, reply, rows, after } = entry;
-        self.exclusion.check(Step { before, command, reply, rows, after }).unwrap();
+        self.exclusion.check(*entry).unwrap();
         self.rules.check(entry, &self.exclusion);
+        self.late_start.check(*entry).unwrap();
         self.alerts.check(entry);
         self.recovery.check(entry);
         self.follow_up_targets.check(entry);
@@ -283,12 +264,9 @@ impl Audit {
                 } => {
                     self.have_lost_work.insert(*uid);
                 }
-                Event::Cancelled { firing, by } => {
-                    // "campanile" cancels a firing that a newer one replaces (`overlap: replace`), and the catch-up
-                    // rule one that has waited too long for a worker. No user has asked for either.
-                    let is_by_rule = ["campanile", BY_CATCH_UP].contains(&&**by);
-                    self.have_lost_work.extend(is_by_rule.then_some(firing.uid));
-                }
+                // "campanile" cancels a firing that a newer one replaces (`overlap: replace`). No user has asked for that.
+                Event::Cancelled { firing, by } if &**by == "campanile" => _ = self.have_lost_work.insert(firing.uid),
+                event if missed_run(event).is_some() => self.have_lost_work.extend(missed_run(event).map(|id| id.uid)),
                 // A user who deletes a schedule with `after` gives up its periods, also those of an earlier revision.
                 Event::FollowUpDropped { cause, to: Some(to), .. }
                     if entry.before.named(to).is_some_and(|it| {

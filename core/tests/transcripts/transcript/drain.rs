@@ -75,6 +75,14 @@ fn end_holds(machine: &Machine) -> Vec<String> {
     lines.extend(
         machine.roster().paused().keys().map(|(queue, name)| format!("resume-worker {queue} {name}")),
     );
+    // An excluded date lasts longer than all rounds.
+    let has_today = machine.calendars_after(None).filter(|(_, it)| {
+        it.calendar
+            .dates
+            .first()
+            .is_some_and(|date| i64::from(*date) * 86_400_000 <= machine.clock().as_millis())
+    });
+    lines.extend(has_today.map(|(name, _)| format!("calendar {name}")));
     lines.extend(machine.quotas().keys().map(|name| format!("limit {name}")));
     let unknown = machine.every_worker_groups().filter(|group| machine.live_workers(group).is_none());
     lines.extend(

@@ -2,12 +2,14 @@
 //! failover grace.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use campanile_core::model::attempt::{AttemptResult, Holder};
 use campanile_core::model::definition::CatchUpMode;
-use campanile_core::model::event::{BY_CATCH_UP, Event};
+use campanile_core::model::event::Event;
 use campanile_core::model::firing::{Firing, FiringId, FiringKind, Phase};
 use campanile_core::primitives::time::Span;
+use campanile_testkit::step::missed_run;
 
 use super::audit::Entry;
 use campanile_core::model::firing::Lock;
@@ -17,10 +19,12 @@ use campanile_core::recurrence::spec::Spec;
 pub struct Latest {
     /// The firings that wait for their first attempt, or have ended without one since their schedule last started any.
     unserved: BTreeSet<FiringId>,
-    /// For each of them that `catch_up` has cancelled, the run that has taken its position, as soon as there is one.
+    /// For each of them that `catch_up` has ended, the run that has taken its position, as soon as there is one.
     replacements: BTreeMap<FiringId, Option<FiringId>>,
     /// A merged follow-up is made up for by a later follow-up, and any other run by a scheduled one.
     follow_ups: BTreeSet<FiringId>,
+    /// With `every_worker`, the job of each machine is one of its own.
+    machines: BTreeMap<FiringId, Arc<str>>,
     /// The grace to check, if not the machine's own.
     pub promised_grace: Option<Span>,
 }
@@ -28,6 +32,12 @@ pub struct Latest {
 impl Latest {
     pub fn check(&mut self, entry: &Entry<'_>) {
         let grace = self.promised_grace.unwrap_or(entry.after.failover_grace());
+        for row in entry.rows {
+            if let Event::WorkerAssigned { firing, worker } = &row.event {
+                self.machines.insert(*firing, worker.clone());
+            }
+        }
+        let job = |id: &FiringId| (id.uid, self.machines.get(id));
         for row in entry.rows {
             match &row.event {
                 Event::Fired { firing, kind, .. } => {
@@ -40,8 +50,9 @@ impl Latest {
                     } else {
                         continue;
                     }
-                    let is_alike =
-                        |id: &FiringId| id.uid == firing.uid && self.follow_ups.contains(id) == is_follow_up;
+                    let is_alike = |id: &FiringId| {
+                        job(id) == job(firing) && self.follow_ups.contains(id) == is_follow_up
+                    };
                     for (_, by) in self.replacements.iter_mut().filter(|(id, _)| is_alike(id)) {
                         by.get_or_insert(*firing);
                     }
@@ -54,7 +65,7 @@ impl Latest {
                         let is_follow_up = self.follow_ups.contains(id) && self.replacements.contains_key(id);
                         lease.attempt.0 == 1
                             && if is_follow_up { self.follow_ups.contains(firing) } else { is_scheduled }
-                            && id.uid == firing.uid
+                            && job(id) == job(firing)
                             && id < firing
                             && entry.before.firing(*id).is_none()
                             && self.replacements.get(id).copied().flatten().is_none_or(|by| by <= *firing)
@@ -70,16 +81,16 @@ impl Latest {
                 {
                     self.unserved.insert(*firing);
                 }
-                Event::Cancelled { firing, by } if &**by == BY_CATCH_UP => {
+                event => {
+                    let Some(firing) = &missed_run(event) else { continue };
                     let window =
                         entry.before.firing(*firing).and_then(|it| it.definition.policy.catch_up.window);
                     let limit = window.unwrap_or(grace).min(grace);
-                    let mut own = self.unserved.iter().filter(|id| id.uid == firing.uid).chain([firing]);
+                    let mut own = self.unserved.iter().filter(|id| job(id) == job(firing)).chain([firing]);
                     let is_behind = own.any(|id| row.at.since(id.scheduled_at) >= limit);
                     assert!(is_behind, "a failover could have replaced {firing:?}");
                     self.replacements.insert(*firing, None);
                 }
-                _ => {}
             }
         }
     }
@@ -92,10 +103,15 @@ fn leaves_no_backlog(entry: &Entry<'_>, new: FiringId, grace: Span) {
         let is_one_off = firing.definition.specs.iter().all(|spec| matches!(spec, Spec::At(_)));
         rule.mode == CatchUpMode::Latest && rule.in_queue.0 && is_in_queue && !is_one_off
     };
-    if !entry.after.firing(new).is_some_and(|firing| keeps_latest(firing)) {
+    let Some(worker) = entry.after.firing(new).filter(|firing| keeps_latest(firing)).map(|it| &it.worker)
+    else {
         return;
-    }
-    for old in entry.before.live_firings().filter(|it| it.id.uid == new.uid && keeps_latest(it)) {
+    };
+    for old in entry
+        .before
+        .live_firings()
+        .filter(|it| it.id.uid == new.uid && it.worker == *worker && keeps_latest(it))
+    {
         let has_waited = old.kind == FiringKind::Scheduled
             && (old.phase == Phase::Ready
                 || old.phase == Phase::Blocked

@@ -112,10 +112,10 @@ fn calendar(words: &Words) -> Calendar {
         (instant(from), instant(to))
     };
     Calendar {
-        description: "".into(),
         time_zone: words.value("zone").map(Into::into),
         dates: list("dates").map(|text| days(&text)).collect(),
         spans: list("spans").map(span).collect(),
+        ..Calendar::default()
     }
 }
 

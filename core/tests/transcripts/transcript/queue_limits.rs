@@ -88,7 +88,9 @@ impl QueueLimits {
                     && firing.definition.concurrency_key.is_none()
                     && !self.must_wait(entry, firing)
             });
-            let is_ready = firing.ready_at().is_some_and(|at| at <= entry.after.clock());
+            // One with a reservation has waited for its job, and was released later in this entry.
+            let is_ready = firing.ready_at().is_some_and(|at| at <= entry.after.clock())
+                && firing.claim.0.is_none_or(|claim| claim.reserved_until.is_none());
             // An entry that has granted all the leases that it can defers the rest to the next one, at the same time.
             let is_held = *result == Err(LeaseError::Held)
                 || matches!(result, Err(LeaseError::NotYet(at)) if *at > entry.after.clock());

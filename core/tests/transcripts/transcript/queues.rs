@@ -136,6 +136,7 @@ fn send(runner: &Runner, words: &Words) -> Operation {
         batch.next(RouteFilter { host: &can_send, ..RouteFilter::ALL }, &|_| true, &|_| false)
     });
     let items = chosen.take(words.number("max").unwrap_or(1) as usize).map(|(_, firing)| BeginAttempt {
+        revision: Default::default(),
         firing,
         attempt: AttemptNumber(runner.machine.firing(firing).expect("a waiting firing").attempt.0 + 1),
         ttl: span(words.value("lease").unwrap_or("40s")),

@@ -119,6 +119,8 @@ impl Recovery {
                     |state: &ScheduleState| matches!(state, ScheduleState::Paused { until: None, .. });
                 let paused = entry.before.schedules_after(None).filter(|it| is_paused(&it.state));
                 let later = self.retries.iter().filter(|(_, at)| **at > now).map(|(firing, _)| *firing);
+                // An edit can have given it a deadline before its retry, with follow-up jobs for that end.
+                let later = later.filter(|id| entry.before.firing(*id).is_none_or(|it| it.deadline() > now));
                 self.restored = Some(Restored {
                     at: now,
                     is_skipped: false,
@@ -268,8 +270,20 @@ impl Recovery {
         };
         // The worker of an attempt shows that it has run after all.
         let has_run = self.lost.attempts.iter().any(|(lost, _)| lost == firing);
+        // A paused schedule may have been resumed, and an earlier lost cluster may have run it. That matters once an edit
+        // says that its work must not repeat.
+        let must_not_repeat = (restored.paused.contains(&firing.uid) || self.cluster > 1)
+            && entry
+                .before
+                .firing(*firing)
+                .is_some_and(|it| it.definition.policy.delivery == Delivery::AtLeastOnce)
+            && firing.scheduled_at <= restored.at
+            && entry
+                .after
+                .schedule(firing.uid)
+                .is_some_and(|it| it.definition.policy.delivery == Delivery::AtMostOnce);
         assert!(
-            has_run || !restored.innocent.contains(firing),
+            has_run || must_not_repeat || !restored.innocent.contains(firing),
             "a restore has ended work that cannot have run: {}",
             self.work[firing]
         );

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use campanile_core::machine::Machine;
 use campanile_core::machine::command::Operation;
-use campanile_core::model::definition::{Deadline, Definition, ScheduleName};
+use campanile_core::model::definition::{CatchUpMode, Deadline, Definition, ScheduleName};
 use campanile_core::model::event::{AfterAttempt, Event, EventRow, SkipReason};
 use campanile_core::model::firing::{FiringId, FiringKind, FiringResult, UpstreamResult};
 use campanile_core::model::follow_up::FollowUpAction;
@@ -170,7 +170,10 @@ impl Rules {
                         continue;
                     };
                     let is_inside = (freeze.from..freeze.until.min(*end)).contains(&firing.scheduled_at);
-                    let keeps_times = freeze.catch_up.0 || live.definition.catch_up().window.is_none();
+                    // An edit decides the earlier times with the earlier definition.
+                    let decided_with =
+                        entry.before.schedule(firing.uid).map_or(&live.definition, |it| &it.definition);
+                    let keeps_times = freeze.catch_up.0 || decided_with.catch_up().window.is_none();
                     let selects_all = freeze.selector == Selector::default();
                     assert!(
                         !is_inside || keeps_times || !selects_all,
@@ -269,9 +272,20 @@ fn a_stall_ends_no_waiting_firing(entry: &Entry<'_>) {
             }
             _ => false,
         };
-        let is_replaced =
-            state == FiringResult::Cancelled && entry.rows.iter().any(|row| replaces(&row.event));
-        assert!(has_deadline || is_replaced, "a firing has timed out while the leader was stalled");
+        let is_replaced = matches!(state, FiringResult::Cancelled | FiringResult::Skipped(..))
+            && entry.rows.iter().any(|row| replaces(&row.event));
+        // A window limits every late start, so a stall extends it by no more than the grace.
+        let (rule, grace) = (
+            waiting.definition.policy.catch_up,
+            entry.before.failover_grace().min(entry.after.failover_grace()),
+        );
+        let window = if rule.mode == CatchUpMode::None { Some(grace) } else { rule.window };
+        let is_too_late =
+            entry.has_format_12() && window.is_some_and(|it| row.at >= firing.scheduled_at + it + grace);
+        assert!(
+            has_deadline || is_replaced || is_too_late,
+            "a firing has timed out while the leader was stalled"
+        );
     }
 }
 

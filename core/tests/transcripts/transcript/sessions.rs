@@ -43,7 +43,7 @@ impl Sessions {
                         check_requeue(entry, *firing, *outcome);
                     }
                 }
-                Event::ReportedLate { firing, attempt, report, correction } => {
+                Event::ReportedLate { firing, attempt, report, correction, .. } => {
                     self.unreported.remove(&(*firing, *attempt));
                     if let Some(correction) = correction.0.filter(|_| report.result == AttemptResult::NotSent)
                     {

@@ -170,9 +170,14 @@ fn only_a_namespace_that_fills_a_queue_is_skipped(entry: &Entry<'_>) {
         }
         let is_own = |uid| machine.schedule(uid).is_some_and(|it| it.name.namespace() == namespace);
         let queue = schedule.definition.target.limiting_queue();
-        let waiting = machine
-            .live_firings()
-            .filter(|it| is_own(it.id.uid) && it.definition.target.limiting_queue() == queue);
+        // A retry can move to the queue of a later revision in this entry.
+        let is_in_queue = |id| {
+            [machine, entry.after]
+                .iter()
+                .filter_map(|it| it.firing(id))
+                .any(|it| it.definition.target.limiting_queue() == queue)
+        };
+        let waiting = machine.live_firings().filter(|it| is_own(it.id.uid) && is_in_queue(it.id));
         let added = entry
             .rows
             .iter()

@@ -4,7 +4,7 @@ use campanile_core::machine::Machine;
 use campanile_core::model::attempt::{AttemptReport, Lease};
 use campanile_core::model::definition::ScheduleName;
 use campanile_core::model::event::{AfterAttempt, Event, EventRow};
-use campanile_core::model::firing::{FiringId, FiringKind, Phase};
+use campanile_core::model::firing::{FiringId, FiringKind, FiringResult, Phase};
 use campanile_core::model::reply::{
     LeaseError, LeaseExtension, LeaseOpsResult, LeasedFiring, Reply, SettleResult, WriteResult,
 };
@@ -40,7 +40,9 @@ fn event_text(event: &Event) -> String {
             )
         }
         Event::AttemptStarted { firing, lease } => {
-            format!("attempt started {} {}", id(*firing), lease_text(lease))
+            let edited =
+                lease.revision.0.filter(|it| it.0 > 1).map(|it| format!(" r{it}")).unwrap_or_default();
+            format!("attempt started {} {}{edited}", id(*firing), lease_text(lease))
         }
         Event::AttemptEnded { firing, attempt, report, outcome } => {
             let result = report.as_ref().map_or("no report".into(), |report| format!("{:?}", report.result));
@@ -113,7 +115,7 @@ fn event_text(event: &Event) -> String {
         Event::MembersChanged { voters, learners } => format!("members {voters:?} learners {learners:?}"),
         Event::LedgerTruncated { before } => format!("ledger truncated before {before}"),
         Event::FormatVersionSet { from, level } => format!("format version {from} -> {level}"),
-        Event::ReportedLate { firing, attempt, report, correction } => {
+        Event::ReportedLate { firing, attempt, report, correction, .. } => {
             let AttemptReport { result: verdict, output, .. } = report;
             let change = correction.0.map(|it| format!(" {:?} -> {:?}", it.from, it.to)).unwrap_or_default();
             format!("reported late {} attempt={attempt} {verdict:?} output={output:?}{change}", id(*firing))
@@ -265,6 +267,9 @@ fn all<T>(results: &[Result<T, LeaseError>], show: impl Fn(&T) -> String) -> Str
 fn outcome_text(outcome: AfterAttempt) -> String {
     match outcome {
         AfterAttempt::Retry { at } => format!("again at {}", shown(at)),
+        AfterAttempt::End { state: FiringResult::Skipped(reason, _), .. } => {
+            format!("Skipped, {}", reason.as_str())
+        }
         AfterAttempt::End { state, .. } => format!("{state:?}"),
     }
 }

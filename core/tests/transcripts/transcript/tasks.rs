@@ -120,8 +120,10 @@ fn a_restricted_command_runs_only_where_it_is_admitted(entry: &Entry<'_>) {
             else {
                 continue;
             };
-            let is_restricted =
-                live.definition.has_limited_author.0 && live.definition.target.command().is_some();
+            // The author of the revision that runs counts, whatever the firing says.
+            let used =
+                if live.revision == schedule.revision { &schedule.definition } else { &live.definition };
+            let is_restricted = used.has_limited_author.0 && used.target.command().is_some();
             if is_restricted && leased.iter().flatten().any(|it| it.lease == *lease) {
                 let (team, queue) = (schedule.name.namespace(), entry.after.queue_settings(&take.queue));
                 let mut named = take.namespaces.0.0.iter().chain(&queue.namespaces.0.0);

@@ -75,7 +75,8 @@ pub fn plan(runner: &mut Runner, words: &Words) -> Option<Operation> {
                 waiting: match words.value("waiting") {
                     Some("hold") => WaitingFirings::Hold,
                     Some("cancel") => WaitingFirings::Cancel,
-                    _ => WaitingFirings::Run,
+                    Some("run") => WaitingFirings::Run,
+                    _ => WaitingFirings::AUTO,
                 },
             };
             Some(runner.planner.pause(&runner.machine, at, write_target(words), until))
@@ -267,11 +268,12 @@ fn begin(runner: &Runner, words: &Words) -> Operation {
     let ttl = words.value("lease").map_or(Span::from_secs(40), span);
     let items = if words.value("scheduled_at").is_some() {
         let firing = firing(runner, words);
-        vec![BeginAttempt { firing, attempt: attempt(words), ttl }]
+        vec![BeginAttempt { firing, attempt: attempt(words), ttl, revision: Default::default() }]
     } else {
         query::work_now(&runner.machine, at)
             .into_iter()
             .map(|firing| BeginAttempt {
+                revision: Default::default(),
                 firing: firing.id,
                 attempt: AttemptNumber(firing.attempt.0 + 1),
                 ttl,

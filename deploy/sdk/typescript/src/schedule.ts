@@ -64,7 +64,7 @@ export type Settings<Payload = unknown> = {
     readonly window?: string;
     /**
      * Applies the rule also to firings that wait for a worker, or with the overlap `auto` for the previous run. The
-     * default is true, except with `window`, the overlap `queue_all` or `max_firings`.
+     * default is true, except with the overlap `queue_all` or `max_firings`, and no `window`.
      */
     readonly inQueue?: boolean;
   };

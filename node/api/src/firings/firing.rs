@@ -20,7 +20,7 @@ pub struct Firing {
     pub schedule: Option<String>,
     /// The uid of the schedule.
     pub uid: String,
-    /// The revision of the definition that decided the firing.
+    /// The revision of the definition with which it has run last, or is going to run.
     pub revision: u32,
     /// The scheduled time. For a range of skipped times, the last one.
     pub scheduled_at: Rfc3339,
@@ -39,7 +39,7 @@ pub struct Firing {
     /// The only worker that can run the firing (`deliver: every_worker`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub worker: Option<String>,
-    /// True if the firing only records that this worker was away, which is no failure of the job.
+    /// True if the firing waits for this worker, which is away, or only records that it was. That is no failure of the job.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub worker_was_away: bool,
     /// The key of its timer.
@@ -162,6 +162,9 @@ pub struct Attempt {
     pub holder: LeaseHolder,
     /// The fencing token. It only grows, so a receiver can reject older attempts.
     pub fencing_token: u64,
+    /// The revision of the definition that it has used. Left out before data format 12, where it is that of the firing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub revision: Option<u32>,
     /// When the attempt got its lease.
     pub started_at: Rfc3339,
     /// When the lease ends, unless its holder extends it. `null` if the attempt has ended.
@@ -255,6 +258,7 @@ impl Attempt {
             number: lease.attempt.0,
             holder: (&lease.holder).into(),
             fencing_token: lease.fencing_token.0,
+            revision: lease.revision.0.map(|revision| revision.0),
             started_at: Rfc3339(lease.started_at),
             until: Some(Rfc3339(lease.until)),
             sent_at: None,

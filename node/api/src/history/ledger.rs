@@ -140,6 +140,9 @@ facts! {
         until: Rfc3339 = Rfc3339(lease.until),
         /// The fencing token of the attempt.
         fencing_token: u64 = lease.fencing_token.0,
+        /// The revision of the definition that the attempt uses. Left out before data format 12.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        revision: Option<u32> = lease.revision.0.map(|revision| revision.0),
     }
     /// An attempt ended.
     AttemptEnded { firing, attempt, report, outcome } => {
@@ -166,6 +169,9 @@ facts! {
         /// The final state of the firing. `null` if another attempt follows.
         state: Option<String> =
             match outcome { AfterAttempt::End { state, .. } => Some(end_state_name(*state).into()), AfterAttempt::Retry { .. } => None },
+        /// The reason, if the final state is `skipped`.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        reason: Option<String> = outcome.skip_reason().map(|reason| reason.as_str().into()),
         /// The time between the scheduled time and the decision, in milliseconds. Only if the firing has ended.
         lateness_ms: Option<u64> =
             match outcome { AfterAttempt::End { lateness, .. } => Some(lateness.as_millis()), AfterAttempt::Retry { .. } => None },
@@ -464,7 +470,7 @@ facts! {
         level: u16 = level.0,
     }
     /// A worker sent a report after its attempt had ended without one.
-    ReportedLate { firing, attempt, report, correction } => {
+    ReportedLate { firing, attempt, report, correction, is_decisive } => {
         /// The firing.
         #[serde(flatten)]
         firing: FiringRef = firing.into(),
@@ -476,9 +482,9 @@ facts! {
         error: Option<String> = text(&report.error),
         /// The end of the worker's output.
         output: Option<String> = text(&report.output),
-        /// The state that replaces the one with which the firing had ended. Left out if the report does not count.
+        /// The state that the report gives the firing, also if that had ended. Left out if the report does not count.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        state: Option<String> = correction.0.map(|correction| end_state_name(correction.to).into()),
+        state: Option<String> = correction.0.map(|it| end_state_name(it.to)).or(is_decisive.0.then_some("succeeded")).map(Into::into),
     }
     /// A firing is only for one worker (`deliver: every_worker`).
     WorkerAssigned { firing, worker } => {

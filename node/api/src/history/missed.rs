@@ -54,7 +54,7 @@ pub struct MissedRun {
     pub count: u64,
     /// When it was skipped, or when the firing ended.
     pub ended_at: Rfc3339,
-    /// The reason of a skip, or `queue_paused`, `not_taken` (it did not start in time), `replaced`, `timed_out` or
+    /// The reason of a skip, or `queue_paused`, `not_taken` (before 0.6.0: it did not start in time), `replaced`, `timed_out` or
     /// `cancelled`. It is `frozen` for everything that a freeze held.
     pub reason: String,
     /// Whether it was held, skipped or cancelled on purpose.

@@ -40,15 +40,16 @@ pub(crate) fn read_policy(fields: &mut ObjectReader<'_>, specs: &[Spec], target:
     let has_workers = target.is_none_or(|target| target.queue().is_some());
     let has_fixed_delay = matches!(specs, [Spec::FixedDelay(..)]);
 
-    let can_wait = !is_ping && !target.is_some_and(Target::is_for_every_worker);
-    let overlap = fields.read("overlap").unwrap_or(if can_wait { Overlap::AUTO } else { Overlap::Allow });
-    // `queue_all` asks for each run, and a merged run would count towards `max_firings`. A single time is never merged,
-    // but needs `in_queue` to be refused in the past (`CatchUp::reach`).
-    let merges =
-        overlap != Overlap::QueueAll && fields.get("max_firings").is_none() || matches!(specs, [Spec::At(_)]);
+    let overlap = fields.read("overlap").unwrap_or(if is_ping { Overlap::Allow } else { Overlap::AUTO });
+    let merges = match specs {
+        // A single time is never merged, but needs `in_queue` to be refused in the past, unless a window asks for that.
+        [Spec::At(_)] => fields.get("catch_up").is_none_or(|rule| rule["window"].is_null()),
+        // `queue_all` asks for each run, and a merged run would count towards `max_firings`.
+        _ => overlap != Overlap::QueueAll && fields.get("max_firings").is_none(),
+    };
     let latest = CatchUp { in_queue: Since(merges), ..CatchUp::new(CatchUpMode::Latest, None) };
-    let catch_up =
-        read_catch_up(fields, if !is_ping && !has_fixed_delay { latest } else { CatchUp::default() });
+    let has_rule = !is_ping && !has_fixed_delay;
+    let catch_up = read_catch_up(fields, if has_rule { latest } else { CatchUp::default() }, has_rule);
 
     let given_retry = fields.get("retry").filter(|retry| **retry != json!({}));
     let retry_on = read_retry_on(fields, has_workers, given_retry.is_some());
@@ -65,7 +66,7 @@ pub(crate) fn read_policy(fields: &mut ObjectReader<'_>, specs: &[Spec], target:
     let until_next = catch_up.mode != CatchUpMode::All && overlap != Overlap::QueueAll;
     let long = RetryPolicy { max_attempts: ATTEMPTS, max: LONGEST_WAIT, until_next, ..short };
     // The delay begins only after the retries, and the run that follows is as good as one of them.
-    let retry = if !is_ping && !has_fixed_delay { long } else { short };
+    let retry = if has_rule { long } else { short };
     Policy {
         overlap,
         catch_up,

@@ -1,10 +1,12 @@
 //! Exclusions as JSON: `{"cron": …}`, `{"dates": […]}`, `{"calendar": …}`.
 
+use std::collections::BTreeSet;
+
 use campanile_core::model::definition::ScheduleName;
 use campanile_core::primitives::format::Since;
 use campanile_core::recurrence::calendar;
 use campanile_core::recurrence::cron::{Cron, DstGap, DstOverlap, known_zone};
-use campanile_core::recurrence::spec::{CronSpec, Exclusion as CoreExclusion, IfExcluded, Window};
+use campanile_core::recurrence::spec::{CronSpec, Exclusion as CoreExclusion, IfExcluded, Spec, Window};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -29,9 +31,8 @@ pub struct ExcludedCron {
     /// Five fields, six fields (seconds first), or a nickname such as `@daily`.
     #[schema(examples("* * 25 12 *"))]
     pub cron: String,
-    /// An IANA time zone name.
-    #[serde(default = "utc")]
-    #[schema(default = "UTC")]
+    /// An IANA time zone name. The default is the time zone of the specs. Responses always have it.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
     pub time_zone: String,
     /// If both day fields are restricted: whether `any` or `all` of them must match.
     #[serde(default = "any")]
@@ -59,9 +60,6 @@ pub struct ExcludedCalendar {
     pub time_zone: Option<String>,
 }
 
-fn utc() -> String {
-    "UTC".into()
-}
 fn any() -> String {
     "any".into()
 }
@@ -89,9 +87,35 @@ impl From<&CoreExclusion> for Exclusion {
 const ONE_OF: &str =
     "one of {\"cron\": \"* * 25 12 *\"}, {\"dates\": [\"2026-12-25\"]}, {\"calendar\": \"holidays-de\"}";
 
-impl FromJson for CoreExclusion {
+/// Reads the field `exclude` of a definition with these specs.
+pub(crate) fn read_exclusions(fields: &mut ObjectReader<'_>, specs: &[Spec]) -> Box<[CoreExclusion]> {
+    let zones: BTreeSet<&str> = specs.iter().filter_map(Spec::own_zone).collect();
+    let all = fields.read::<Vec<GivenExclusion>>("exclude").unwrap_or_default();
+    let resolve = |(index, GivenExclusion { mut exclusion, lacks_zone }): (usize, GivenExclusion)| {
+        if let (CoreExclusion::Cron(cron), true, Some(zone)) = (&mut exclusion, lacks_zone, zones.first()) {
+            cron.time_zone = (*zone).into();
+            if zones.len() > 1 {
+                let why = format!(
+                    "the cron expression at index {index} has no time zone, and the specs have several"
+                );
+                fields.add_error("exclude", why, "give it a time_zone");
+            }
+        }
+        exclusion
+    };
+    all.into_iter().enumerate().map(resolve).collect()
+}
+
+/// An exclusion before it has taken the time zone of the specs.
+struct GivenExclusion {
+    exclusion: CoreExclusion,
+    lacks_zone: bool,
+}
+
+impl FromJson for GivenExclusion {
     fn from_json(json: Json<'_>) -> Option<Self> {
-        match json.one_of(&["cron", "dates", "calendar"], ONE_OF)? {
+        let lacks_zone = json.value()["time_zone"].is_null();
+        let exclusion = match json.one_of(&["cron", "dates", "calendar"], ONE_OF)? {
             "cron" => json.object(read_cron),
             "dates" => json.object(|fields| {
                 let dates = fields.read::<Vec<Date>>("dates");
@@ -99,14 +123,15 @@ impl FromJson for CoreExclusion {
                 let mut dates: Vec<i32> = dates?.into_iter().map(|date| date.0).collect();
                 dates.sort_unstable();
                 dates.dedup();
-                Some(Self::Dates { dates: dates.into(), time_zone })
+                Some(CoreExclusion::Dates { dates: dates.into(), time_zone })
             }),
             _ => json.object(|fields| {
                 let name = fields.read_with("calendar", read_calendar_name);
                 let time_zone = read_zone(fields);
-                Some(Self::Calendar { name: name?, time_zone })
+                Some(CoreExclusion::Calendar { name: name?, time_zone })
             }),
-        }
+        }?;
+        Some(Self { exclusion, lacks_zone })
     }
 }
 
@@ -147,13 +172,14 @@ impl FromJson for Date {
 
 /// Reads the optional field `time_zone`.
 pub fn read_zone(fields: &mut ObjectReader<'_>) -> Option<Box<str>> {
-    let zone = fields.text("time_zone")?;
+    read_zone_in(fields, "time_zone")
+}
+
+/// Reads an optional field with the name of a time zone.
+pub(crate) fn read_zone_in(fields: &mut ObjectReader<'_>, field: &'static str) -> Option<Box<str>> {
+    let zone = fields.text(field)?;
     if !known_zone(zone) {
-        fields.add_error(
-            "time_zone",
-            format!("{zone:?} is not a time zone"),
-            "an IANA name such as Europe/Berlin",
-        );
+        fields.add_error(field, format!("{zone:?} is not a time zone"), "an IANA name such as Europe/Berlin");
     }
     Some(zone.into())
 }

@@ -28,10 +28,10 @@ pub struct CatchUpFields {
         pattern = "^(unlimited|([0-9]{1,9}d)?([0-9]{1,9}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?([0-9]{1,9}ms)?)$"
     )]
     pub window: String,
-    /// Applies the rule also to runs that wait for a worker, a node or the previous run. They are cancelled when they are older
+    /// Applies the rule also to runs that wait for a worker, a node or the previous run. They are skipped when they are older
     /// than the window, or than the failover grace with `none`. With `latest`, a newer run replaces them after that grace. The
-    /// default is `true`, unless there is a `window`, `max_firings` or `overlap: queue_all`.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    /// default is `true`, unless there is `max_firings` or `overlap: queue_all`, and no window.
+    #[serde(default)]
     pub in_queue: bool,
 }
 
@@ -187,16 +187,21 @@ impl FromJson for Jitter {
     }
 }
 
-/// Reads a catch-up rule. The fields that it leaves out come from `defaults`, unless it has a window: that alone means each
-/// time inside it, and only when they are decided.
-fn catch_up_or(json: Json<'_>, defaults: CatchUp) -> Option<CatchUp> {
+/// Reads a catch-up rule. The fields that it leaves out come from `defaults`, but a window alone means each time inside it.
+/// If runs `can_wait`, a window limits that wait too.
+fn catch_up_or(json: Json<'_>, defaults: CatchUp, can_wait: bool) -> Option<CatchUp> {
     json.object(|fields| {
-        let defaults = if fields.get("window").is_some() { CatchUp::default() } else { defaults };
-        Some(CatchUp {
-            mode: fields.enum_value("mode", &MODES).unwrap_or(defaults.mode),
-            window: fields.read_with("window", span_or_unlimited).unwrap_or(defaults.window),
-            in_queue: Since(fields.read("in_queue").unwrap_or(defaults.in_queue.0)),
-        })
+        let window = fields.read_with("window", span_or_unlimited);
+        let usual = if window.is_some() { CatchUpMode::All } else { defaults.mode };
+        let mode = fields.enum_value("mode", &MODES).unwrap_or(usual);
+        let in_queue = match window {
+            Some(Some(_)) => can_wait,
+            // Such a rule drops nothing, and without `in_queue` it reaches a one-off time in the past (`CatchUp::reach`).
+            Some(None) if mode == CatchUpMode::All => false,
+            Some(None) | None => defaults.in_queue.0,
+        };
+        let in_queue = Since(fields.read("in_queue").unwrap_or(in_queue));
+        Some(CatchUp { mode, window: window.unwrap_or(defaults.window), in_queue })
     })
 }
 
@@ -247,8 +252,8 @@ pub(crate) fn read_retry_on(fields: &mut ObjectReader<'_>, has_workers: bool, ha
 }
 
 /// Reads the fields `catch_up` and `automatic_backfill`.
-pub(crate) fn read_catch_up(fields: &mut ObjectReader<'_>, defaults: CatchUp) -> CatchUp {
-    let given = fields.read_with("catch_up", |json| catch_up_or(json, defaults));
+pub(crate) fn read_catch_up(fields: &mut ObjectReader<'_>, defaults: CatchUp, can_wait: bool) -> CatchUp {
+    let given = fields.read_with("catch_up", |json| catch_up_or(json, defaults, can_wait));
     if fields.read("automatic_backfill") != Some(true) {
         return given.unwrap_or(defaults);
     }

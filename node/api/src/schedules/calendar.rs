@@ -1,6 +1,7 @@
 //! Calendars of excluded dates as JSON, and their import from iCalendar files.
 
 use campanile_core::model::definition::ScheduleName;
+use campanile_core::primitives::format::Since;
 use campanile_core::primitives::text;
 use campanile_core::primitives::time::Timestamp;
 use campanile_core::recurrence::calendar::{Calendar as CoreCalendar, CalendarError, date_text};
@@ -11,7 +12,7 @@ use utoipa::ToSchema;
 
 use super::diff::OccurrenceDiff;
 use super::schedule::Warning;
-use crate::rules::exclusion::{Date, read_zone};
+use crate::rules::exclusion::{Date, read_zone, read_zone_in};
 use crate::wire::object_reader::{Json, ObjectReader, ValidationErrors, from_json};
 use crate::wire::payload::JsonBody;
 use crate::wire::problem::{Code, FieldError, Problem};
@@ -32,6 +33,10 @@ pub struct CalendarRequest {
     /// The IANA time zone of the dates. The default is the time zone of the schedule that uses the calendar.
     #[serde(default)]
     pub time_zone: Option<String>,
+    /// Without `time_zone`: the IANA time zone of the dates for specs that have none, such as intervals. The default is the
+    /// `X-WR-TIMEZONE` of an iCalendar text, or UTC.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fallback_zone: Option<String>,
     /// Whole local days, such as `2026-12-25`.
     #[serde(default)]
     pub dates: Vec<String>,
@@ -62,6 +67,10 @@ pub struct Calendar {
     pub description: String,
     /// The IANA time zone of the dates. `null` means the time zone of the schedule that uses the calendar.
     pub time_zone: Option<String>,
+    /// Without `time_zone`: the IANA time zone of the dates for specs that have none, such as intervals. The default is the
+    /// `X-WR-TIMEZONE` of an iCalendar text, or UTC.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fallback_zone: Option<String>,
     /// Whole local days, such as `2026-12-25`.
     pub dates: Vec<String>,
     /// Time spans.
@@ -179,12 +188,13 @@ impl Calendar {
     #[must_use]
     pub fn of(name: &str, named: &CalendarEntry, users: u32, notes: CalendarNotes) -> Self {
         let CalendarNotes { import_warnings, upcoming, warnings } = notes;
-        let CoreCalendar { description, time_zone, dates, spans } = &*named.calendar;
+        let CoreCalendar { description, time_zone, dates, spans, fallback_zone } = &*named.calendar;
         let span = |(from, to): &(Timestamp, Timestamp)| TimeRange { from: Rfc3339(*from), to: Rfc3339(*to) };
         Self {
             name: name.to_owned(),
             description: description.to_string(),
             time_zone: time_zone.as_ref().map(|zone| zone.to_string()),
+            fallback_zone: fallback_zone.0.as_deref().map(str::to_owned),
             dates: dates.iter().map(|date| date_text(*date)).collect(),
             spans: spans.iter().map(span).collect(),
             users,
@@ -325,13 +335,14 @@ fn read_json(body: &JsonBody, now: Timestamp) -> Result<Content, Problem> {
 fn read_fields(fields: &mut ObjectReader<'_>, now: Timestamp, errors: &ValidationErrors) -> Content {
     fields.ignore(&READ_ONLY);
     let description = fields.read("description");
-    let time_zone = read_zone(fields);
+    let (time_zone, fallback_zone) = (read_zone(fields), read_zone_in(fields, "fallback_zone"));
     let dates: Vec<Date> = fields.read("dates").unwrap_or_default();
     let spans: Vec<TimeRange> = fields.read("spans").unwrap_or_default();
     let Some(text) = fields.text("ical") else {
         let calendar = CoreCalendar {
             description: description.unwrap_or_default(),
             time_zone,
+            fallback_zone: Since(fallback_zone),
             dates: dates.into_iter().map(|date| date.0).collect(),
             spans: spans.into_iter().map(|span| (span.from.0, span.to.0)).collect(),
         };
@@ -343,7 +354,8 @@ fn read_fields(fields: &mut ObjectReader<'_>, now: Timestamp, errors: &Validatio
     match read_ical(text.as_bytes(), now) {
         Ok((calendar, remarks, titles)) => {
             let description = description.unwrap_or(calendar.description);
-            (CoreCalendar { description, time_zone, ..calendar }, remarks, titles)
+            let fallback_zone = Since(fallback_zone.or(calendar.fallback_zone.0));
+            (CoreCalendar { description, time_zone, fallback_zone, ..calendar }, remarks, titles)
         }
         Err(problem) => {
             errors.merge_nested("/ical", problem);

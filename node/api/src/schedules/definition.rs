@@ -16,7 +16,7 @@ use super::notify::Notify;
 use super::parse_definition::{read_concurrency_key, read_metadata};
 use crate::rules::after::read_after;
 use crate::rules::defaults::{read_policy, set_timeout};
-use crate::rules::exclusion::{Exclusion, if_excluded_name, read_window};
+use crate::rules::exclusion::{Exclusion, if_excluded_name, read_exclusions, read_window};
 use crate::rules::policy::{
     COMPLETIONS, CatchUpFields, RetryFields, RetryOnCodes, completion_name, deadline_text, delivery_name,
     jitter_text, span_or_unlimited,
@@ -160,7 +160,7 @@ pub(super) fn read_fields(fields: &mut ObjectReader<'_>, schedule: &ScheduleName
         about: Arc::new(read_metadata(fields)),
         paused: fields.read("paused").unwrap_or(false),
         has_limited_author: Since(false),
-        exclude: fields.read::<Vec<_>>("exclude").unwrap_or_default().into(),
+        exclude: read_exclusions(fields, times),
         window: read_window(fields).into(),
         max_firings: fields.read_in_range("max_firings", 0..=i64::MAX as u64),
         payload: fields.payload().into(),

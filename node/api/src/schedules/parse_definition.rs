@@ -134,7 +134,7 @@ pub fn reject_past_times(
     let (why, hint) = match definition.specs.len() {
         1 => (
             "outside of the catch-up window",
-            "use a time in the future, or set a catch_up.window that reaches it, without in_queue",
+            "use a time in the future, or set a catch_up.window that reaches it",
         ),
         _ => (
             "stands beside other specs",

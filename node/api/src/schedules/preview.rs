@@ -147,7 +147,7 @@ impl FromJson for PreviewParams {
             let specs = read_specs(fields);
             let count = fields.read_in_range("count", 1..=MAX_COUNT as u64);
             let question = Self {
-                exclude: fields.read::<Vec<_>>("exclude").unwrap_or_default().into(),
+                exclude: exclusion::read_exclusions(fields, specs.as_deref().unwrap_or_default()),
                 window: exclusion::read_window(fields),
                 after: fields.read("after"),
                 count: count.and_then(|count| count.try_into().ok()).unwrap_or(DEFAULT_COUNT),

@@ -71,7 +71,7 @@ impl Kind {
     /// Returns the fields that a document can set.
     const fn fields(self) -> &'static [&'static str] {
         match self {
-            Self::Calendar => &["description", "time_zone", "dates", "spans"],
+            Self::Calendar => &["description", "time_zone", "fallback_zone", "dates", "spans"],
             Self::Queue => {
                 &["max_in_flight", "max_in_flight_per_key", "rate", "burst", "order", "namespaces"]
             }

@@ -133,7 +133,7 @@ pub struct LastFiring {
     pub firing: String,
     /// The scheduled time of the firing.
     pub scheduled_at: Rfc3339,
-    /// The final state: `succeeded`, `failed`, `timed_out`, `cancelled` or `unknown`.
+    /// The final state: `succeeded`, `failed`, `timed_out`, `cancelled`, `skipped` or `unknown`.
     pub state: String,
     /// The time between the scheduled time and the decision, in milliseconds.
     pub lateness_ms: u64,
@@ -224,6 +224,7 @@ pub const fn end_state_name(state: FiringResult) -> &'static str {
         FiringResult::Failed => "failed",
         FiringResult::TimedOut => "timed_out",
         FiringResult::Cancelled => "cancelled",
+        FiringResult::Skipped(..) => "skipped",
         FiringResult::Unknown => "unknown",
     }
 }

@@ -21,9 +21,10 @@ pub struct PauseRequest {
     /// Replaces a pause that is open or ends later. The default is `false`.
     #[schema(required = false)]
     pub replace: bool,
-    /// What happens to firings that wait: `run` (the default), `hold` until the schedule is resumed, or `cancel`.
+    /// What happens to firings that wait: `run`, `hold` until the schedule is resumed, or `cancel`. By default, scheduled runs
+    /// are skipped if a later one makes up for them, and all others are held.
     #[schema(required = false, value_type = String, pattern = "^(run|hold|cancel)$")]
-    pub waiting: WaitingFirings,
+    pub waiting: Option<WaitingFirings>,
 }
 
 /// Resumes a paused schedule.
@@ -77,7 +78,12 @@ impl FromJson for WaitingFirings {
 
 impl From<PauseRequest> for PauseOptions {
     fn from(PauseRequest { note, until, replace, waiting }: PauseRequest) -> Self {
-        Self { note: note.into(), until: until.map(|until| until.0), replace, waiting }
+        Self {
+            note: note.into(),
+            until: until.map(|until| until.0),
+            replace,
+            waiting: waiting.unwrap_or(WaitingFirings::AUTO),
+        }
     }
 }
 

@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 
 use campanile_core::model::definition::{After, Definition, Delivery, Jitter, Overlap, ScheduleName, Target};
 use campanile_core::model::follow_up::MAX_FOLLOW_UP_DEPTH;
-use campanile_core::model::maintenance::MaintenanceKind;
 use campanile_core::model::schedule::{Schedule, ScheduleState};
 use campanile_core::primitives::time::{Span, Timestamp};
-use campanile_core::recurrence::cron::{Cron, CronWarning, timestamp_text};
+use campanile_core::recurrence::cron::{CronWarning, timestamp_text};
 use campanile_core::recurrence::occurrences::{Occurrences, ParseCache, SearchBudget};
 use campanile_core::recurrence::period::Period;
 use campanile_core::recurrence::spec::{Exclusion, Spec};
@@ -22,16 +21,9 @@ const HORIZON: Span = Span::from_secs(365 * 86_400);
 /// Number of occurrences between which the shortest interval is searched.
 const JITTER_SAMPLES: usize = 24;
 
-/// How often the search moves from a scheduled time to the next match of the pattern. For daily times, that is over a
-/// year.
-const EXCLUSION_SEARCH_STEPS: usize = 400;
-
 /// The number of periods in which the upstream schedules are compared, counting only those with a scheduled time. With
 /// days, that is more than a month.
 const COMPARED_PERIODS: usize = 40;
-
-/// The maximum number of unfinished firings of a schedule that a check reads.
-const MAX_FIRINGS_READ: usize = 1_000;
 
 /// Builds a warning about the field at the JSON pointer `pointer`.
 pub fn warning(code: &str, pointer: &str, message: String) -> Warning {
@@ -49,14 +41,11 @@ pub fn check_definition(
     let bare = (!definition.exclude.is_empty()).then(|| without_exclusions(state, definition)).flatten();
     let mut found = check_specs(&definition.specs, cache, now);
     found.extend(check_after(state, set, definition, cache, now));
-    found.extend(bare.iter().flat_map(|bare| check_exclusions(definition, bare, cache, now)));
     found.extend(check_occurrences(definition, current, series, bare.as_ref(), now));
     found.extend(check_ping_phase(definition));
     found.extend(check_remote_retry(definition));
     found.extend(check_variables(definition));
     found.extend(check_webhook_key(definition));
-    let old_queue = check_old_queue(state, current, definition);
-    found.extend(old_queue.or_else(|| check_old_target(state, current, definition)));
     found
 }
 
@@ -193,19 +182,6 @@ pub fn check_stays_paused(current: Option<&Schedule>, definition: &Definition) -
     }
 }
 
-/// Warns if a firing of an earlier revision waits for the end of a freeze.
-pub fn check_held_firings(state: &MachineState, schedule: &Schedule, now: Timestamp) -> Option<Warning> {
-    state.windows().of(MaintenanceKind::Freeze, schedule, now)?;
-    let mut firings = state.live_firings_of(schedule.uid);
-    let id = firings.find(|firing| firing.revision != schedule.revision && firing.lease().is_none())?.id;
-    let message = format!(
-        "the run of {} waits for the end of the freeze, and keeps the earlier definition; to use the new one, run \
-         `campanile firing cancel {id}` and trigger the schedule",
-        timestamp_text(id.scheduled_at)
-    );
-    Some(warning("held_old_revision", "", message))
-}
-
 /// Warns if a follow-up or upstream schedule does not exist. It may be created later, or its name may be misspelt.
 pub fn check_references<'a>(
     state: &'a MachineState,
@@ -254,58 +230,6 @@ fn check_webhook_key(definition: &Definition) -> Option<Warning> {
          `overlap` to `auto`"
     );
     Some(warning("no_effect", "/concurrency_key", message))
-}
-
-/// Warns if runs wait in a queue that the definition does not use. They keep their definition, and so their queue.
-fn check_old_queue(
-    state: &MachineState,
-    current: Option<&Schedule>,
-    definition: &Definition,
-) -> Option<Warning> {
-    let schedule = current?;
-    let oldest = state.live_firings_of(schedule.uid).take(MAX_FIRINGS_READ);
-    let mut waiting = oldest.filter(|firing| firing.lease().is_none() && !firing.is_notification());
-    let new = definition.target.limiting_queue();
-    let old = waiting
-        .find_map(|firing| firing.definition.target.limiting_queue().filter(|old| Some(*old) != new))?;
-    let name = &schedule.name;
-    let resume = match state.queue(old).is_some_and(|queue| queue.paused.is_some()) {
-        true => format!("run `campanile queue resume {old}`, or "),
-        false => String::new(),
-    };
-    let message = format!(
-        "runs that are already due stay in queue {old}, and keep the earlier definition; if they should not wait there, {resume}\
-         cancel them with `campanile firing cancel --schedule {name} --queue {old}`, and repeat those that you need with `campanile firing rerun ID`"
-    );
-    Some(warning("old_queue", "/target", message))
-}
-
-/// Warns if unfinished firings keep a target that an edit replaces. Someone who has just corrected a command does not expect
-/// the old one to run again.
-fn check_old_target(
-    state: &MachineState,
-    current: Option<&Schedule>,
-    definition: &Definition,
-) -> Option<Warning> {
-    let schedule = current?;
-    let oldest = state.live_firings_of(schedule.uid).take(MAX_FIRINGS_READ);
-    let waiting = oldest.filter(|firing| firing.lease().is_none() && !firing.is_notification());
-    let old: Vec<_> = waiting.filter(|firing| firing.definition.target != definition.target).collect();
-    // Later runs have the new target, and must not be cancelled with them.
-    let until = timestamp_text(old.last()?.id.scheduled_at.next_millis());
-    let runs = match old.len() {
-        1 => "1 waiting run keeps".to_owned(),
-        count if schedule.unfinished as usize > MAX_FIRINGS_READ => {
-            format!("at least {count} waiting runs keep")
-        }
-        count => format!("{count} waiting runs keep"),
-    };
-    let message = format!(
-        "{runs} the earlier target; to use the new one, run `campanile firing cancel --schedule {} --until {until}`, and \
-         repeat those that you need with `campanile firing rerun ID`",
-        schedule.name
-    );
-    Some(warning("old_target", "/target", message))
 }
 
 /// Warns about calendars whose dates and spans are all in the past.
@@ -410,51 +334,6 @@ fn used_up(definition: &Definition, current: Option<&Schedule>) -> Option<Warnin
         let message =
             format!("the schedule has run {fired} times, so max_firings = {max} allows no more runs");
         warning("max_firings_used", "/max_firings", message)
-    })
-}
-
-/// Warns about excluded cron expressions that do not do what they seem to. `bare` has the scheduled times without
-/// exclusions.
-fn check_exclusions(
-    definition: &Definition,
-    bare: &Occurrences,
-    cache: &mut ParseCache,
-    now: Timestamp,
-) -> Vec<Warning> {
-    let own_zone = definition.specs.iter().map(Spec::time_zone).find(|zone| !zone.ends_with("UTC"));
-    let (budget, mut warnings) = (SearchBudget::up_to(MAX_SEARCH_UNITS / 10), Vec::new());
-    for (index, exclusion) in definition.exclude.iter().enumerate() {
-        let Exclusion::Cron(pattern) = exclusion else { continue };
-        // The stored pattern does not say whether its zone was left out.
-        if let Some(zone) = own_zone.filter(|_| &*pattern.time_zone == "UTC") {
-            let message = format!(
-                "the exclusion is in UTC, and the times are in {zone}; set its time_zone to {zone}, or to Etc/UTC if you mean that"
-            );
-            warnings.push(warning("exclusion_in_utc", &format!("/exclude/{index}/time_zone"), message));
-        } else if let Some(until) =
-            cache.cron(pattern).ok().and_then(|cron| idle_until(&cron, bare, now, &budget))
-        {
-            let until = timestamp_text(until);
-            let message = format!(
-                "it excludes no scheduled time up to {until}; for whole days, write * as its minute and hour"
-            );
-            warnings.push(warning("excludes_nothing", &format!("/exclude/{index}/cron"), message));
-        }
-    }
-    warnings
-}
-
-/// Returns how far the search has come without an excluded time. `None` if it has found one, or cannot tell.
-fn idle_until(
-    pattern: &Cron,
-    bare: &Occurrences,
-    now: Timestamp,
-    budget: &SearchBudget,
-) -> Option<Timestamp> {
-    (0..EXCLUSION_SEARCH_STEPS).try_fold(now, |from, _| {
-        let (_, time) =
-            (!budget.is_exhausted()).then(|| bare.next_of(from - Span::from_millis(1), budget))??;
-        if pattern.excludes(time.at) { None } else { Some(pattern.next(time.at)?.at) }
     })
 }
 

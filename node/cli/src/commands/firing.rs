@@ -359,7 +359,8 @@ async fn wait_for_all(client: &Client, body: &mut Value) -> Result<Vec<Firing>, 
     for next in &mut bodies {
         let id = id_of(next)?;
         *body = next.take();
-        poll_until(client, &id, body, has_ended).await?;
+        // A machine that is away can take days to return.
+        poll_until(client, &id, body, |firing| has_ended(firing) || firing.worker_was_away).await?;
         all.push(read_as(body)?);
         *next = body.take();
     }

@@ -94,7 +94,7 @@ struct SharedArgs {
     /// Namespace of the schedules [default: the namespace in the file, or `default`]
     #[arg(short, long)]
     namespace: Option<String>,
-    /// Time zone for jobs that name none; use the zone of the machine that ran them [default: UTC]
+    /// Time zone for jobs that name none; use the zone of the machine that ran them [default: that of this machine for a crontab, otherwise UTC]
     #[arg(long, alias = "timezone", value_name = "ZONE")]
     tz: Option<String>,
     /// Label to add to each schedule (repeatable)
@@ -135,17 +135,29 @@ pub(super) async fn run(args: ImportArgs, io: &mut Io<'_>) -> Result<(), CliErro
                 ));
                 Ok(crontab::read(text, &options))
             })?;
-            (&given.from, Format { item: "command line", next_step: next_step_for_crontab }, import)
+            (
+                &given.from,
+                Format { item: "command line", defaults: UNLIKE_CRON, next_step: next_step_for_crontab },
+                import,
+            )
         }
         ImportCommand::K8s(given) => {
             let options = options(&given.from.shared, &given.queue, given.url.as_ref(), io);
             let import = read(&given.from, io, |text| k8s::read(text, &options))?;
-            (&given.from, Format { item: "CronJob", next_step: next_step_for_k8s }, import)
+            (
+                &given.from,
+                Format { item: "CronJob", defaults: UNLIKE_K8S, next_step: next_step_for_k8s },
+                import,
+            )
         }
         ImportCommand::Dkron(given) => {
             let options = options(&given.from.shared, &given.queue, given.url.as_ref(), io);
             let import = read(&given.from, io, |text| dkron::read(text, &options))?;
-            (&given.from, Format { item: "job", next_step: next_step_for_dkron }, import)
+            (
+                &given.from,
+                Format { item: "job", defaults: UNLIKE_DKRON, next_step: next_step_for_dkron },
+                import,
+            )
         }
         ImportCommand::Machine(given) => return machine::run(&args.connect, given, io).await,
         ImportCommand::Systemd(given) => return systemd::run(&args.connect, given, io).await,
@@ -153,10 +165,29 @@ pub(super) async fn run(args: ImportArgs, io: &mut Io<'_>) -> Result<(), CliErro
     print_or_apply(&args.connect, from, (&format, source.as_ref()), import, io).await
 }
 
+/// How the defaults differ from a source, and how to get its behaviour.
+type Difference = (&'static str, &'static str);
+
+const UNLIKE_CRON: Difference = (
+    "unlike in cron, a run waits for the previous one, and the latest missed run starts after an outage",
+    "for a job that must do neither, set `overlap: allow` and `catch_up: {mode: none}`",
+);
+const UNLIKE_SYSTEMD: Difference = (
+    "unless a timer says Persistent=false, its latest missed run starts after an outage",
+    "for a job that must not start late, set `catch_up: {mode: none}`",
+);
+const UNLIKE_DKRON: Difference =
+    ("unlike in Dkron, the latest missed run starts after an outage", UNLIKE_SYSTEMD.1);
+const UNLIKE_K8S: Difference = (
+    "each CronJob keeps its policies, but unlike in Kubernetes, a run is also missed while no worker takes it",
+    "run two workers",
+);
+
 /// A format, for messages.
 struct Format {
     /// What one of its jobs is called.
     item: &'static str,
+    defaults: Difference,
     /// Returns what to do after an import. The second parameter is true if the schedules are applied.
     next_step: fn(&Import, bool) -> Option<String>,
 }
@@ -188,6 +219,9 @@ async fn print_or_apply(
         found.draft.definition.labels.extend(from.source.clone().map(|name| (SOURCE_LABEL.to_owned(), name)));
     }
     report(io, &file, format.item, &import);
+    if !import.schedules.is_empty() {
+        print_difference(io, format.defaults);
+    }
     let fails_strict = shared.strict && import.error_count() > 0;
     if !shared.apply {
         let secrets = Secrets::extract(import.schedules.iter_mut(), !shared.no_secrets, io);
@@ -223,6 +257,7 @@ async fn apply(
     if source.is_none() && from.source.is_none() {
         stored::keep_sources(&mut documents, &beside);
     }
+    stored::keep_zones(import, &documents, &beside, io);
     let stored = Stored::among(beside, &documents)?;
     if !shared.replace {
         stored.check_queues(&documents)?;
@@ -270,6 +305,12 @@ fn report(io: &mut Io<'_>, file: &str, item: &str, import: &Import) {
     let (count, lost) = (plural(import.schedules.len() as u64, item), import.error_count());
     io.message(&format!("{}: {count} carried over, {lost} not", escape_control(file)));
     warn_of_default_timeout(import, io);
+}
+
+fn print_difference(io: &mut Io<'_>, (detail, hint): Difference) {
+    let note = io.paint("36", "note:");
+    io.message(&format!("{note} {detail}"));
+    io.message(&format!("  hint: {hint}"));
 }
 
 fn print_next_step(io: &mut Io<'_>, step: &str) {
@@ -403,9 +444,9 @@ variables that are set above the line. With --url, the schedule calls a webhook 
 \"stdin\": …} instead, and the receiver must run the command. CRON_TZ= lines set the time zone of the lines
 below them.
 
-As in cron, a command is never started again (`delivery: at_most_once`), and missed times do not pile up. A line
-that runs hourly or less often catches up its latest missed time. `campanile import machine` imports all crontabs
-of a machine.
+As in cron, a command is never started again (`delivery: at_most_once`). Unlike in cron, a run waits for the
+previous one, and the latest missed run starts late, except for a reboot or a framework's dispatcher.
+`campanile import machine` imports all crontabs of a machine.
 
 MAILTO gets the output of each run, and an alert if one fails. Unlike cron, Campanile treats a non-zero exit
 code as a failure, so the import adapts lines such as `test … && job` and `flock -n`, and reports each change.

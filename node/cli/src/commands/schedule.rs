@@ -158,8 +158,8 @@ pub(super) enum ScheduleCommand {
         /// Shorten an existing pause that has no end or ends later; otherwise the longer pause stays
         #[arg(long, requires = "until")]
         replace: bool,
-        /// What happens to runs that are already queued: let them run, hold them until the resume, or cancel them
-        /// [default: run]
+        /// What happens to runs that are already waiting: let them run, hold them until the resume, or cancel them
+        /// [default: skip the scheduled runs that a later one makes up for, and hold the others]
         #[arg(long, value_name = "CHOICE", value_parser = ["run", "hold", "cancel"])]
         waiting: Option<String>,
     },
@@ -440,17 +440,19 @@ async fn get(
     Ok(())
 }
 
-/// Describes the firings that wait although a schedule is paused.
+/// Describes what a pause has done with the firings that were waiting.
 fn left_by_pause(schedule: &Summary) -> String {
     let held = u64::from(schedule.status.held.unwrap_or_default());
     let firings = |count: u64| plural(count, "waiting firing");
-    match (schedule.waiting().saturating_sub(held), held) {
+    let last = schedule.status.last.as_ref();
+    let has_skipped = last.is_some_and(|it| it.state == "skipped" && it.ended_at == schedule.updated_at);
+    let skipped = if has_skipped { "; the runs that were waiting are skipped" } else { "" };
+    let rest = match (schedule.waiting().saturating_sub(held), held) {
         (0, 0) => String::new(),
         (0, held) => format!("; it holds {} until it is resumed", firings(held)),
-        (free, _) => {
-            format!("; {} will still run, unless you add --waiting hold or --waiting cancel", firings(free))
-        }
-    }
+        (free, _) => format!("; {} will still run", firings(free)),
+    };
+    format!("{skipped}{rest}")
 }
 
 /// Describes the pause of a schedule if it lasts beyond the requested end.

@@ -16,7 +16,7 @@ mod shell;
 
 use std::collections::BTreeMap;
 
-use campanile_api::command::{Command, check_variable_name};
+use campanile_api::command::{Command, check_variable_name, looks_unexpanded};
 use campanile_api::definition::ScheduleDefinition;
 use campanile_api::notify::{Notify, is_address};
 use campanile_api::spec::Spec;
@@ -30,7 +30,9 @@ use campanile_core::recurrence::cron::{Cron, CronError, CronErrorKind, known_zon
 use serde_json::{Value, json};
 
 use super::names::UniqueNames;
-use super::{CommandTarget, DerivedName, Import, ImportedSchedule, Severity, SourceLocation};
+use super::{
+    CommandTarget, DerivedName, Import, ImportedSchedule, Severity, SourceLocation, harmful_defaults,
+};
 use crate::terminal::local_time::wall_clock;
 use line::{Entry, FieldCount, Line, TimeFields};
 
@@ -52,9 +54,9 @@ pub struct CrontabOptions {
     pub namespace: String,
     /// Where the commands run.
     pub target: CommandTarget,
-    /// Time zone of the lines above the first `CRON_TZ`. The default is UTC, with a diagnostic.
+    /// Time zone of the lines above the first `CRON_TZ`. The default is `machine_zone`, with a diagnostic.
     pub time_zone: Option<String>,
-    /// Time zone of this machine, to suggest it in diagnostics.
+    /// Time zone of this machine. The default is UTC.
     pub machine_zone: Option<String>,
     /// True if there is a user before each command, as in `/etc/crontab`.
     pub system: bool,
@@ -127,8 +129,6 @@ struct Reader<'a> {
     env: BTreeMap<String, String>,
     /// Value of `CRON_TZ`.
     zone: Option<Zone>,
-    /// First command line with times in UTC because no time zone is given.
-    first_in_utc: Option<usize>,
     /// First command line without `PATH` above it.
     first_without_path: Option<usize>,
     /// Value of `RANDOM_DELAY`.
@@ -171,7 +171,6 @@ impl<'a> Reader<'a> {
             line: 0,
             env: BTreeMap::new(),
             zone: None,
-            first_in_utc: None,
             first_without_path: None,
             delay: None,
             notify: None,
@@ -359,6 +358,10 @@ impl Reader<'_> {
                 "use letters, digits and '_', without CAMPANILE_ at the start"
             }
             CommandTarget::Queue(_) => {
+                if looks_unexpanded(value) {
+                    let detail = format!("`$` and `~` in the value of {name} are not expanded, as in cron");
+                    self.report(Severity::Info, None, detail, "write out what they stand for");
+                }
                 self.env.insert(name.to_owned(), value.to_owned());
                 return;
             }
@@ -407,22 +410,22 @@ impl Reader<'_> {
             }
             (None, Some(zone)) => Some(zone.clone()),
             (None, None) => {
-                self.first_in_utc.get_or_insert(self.line);
-                Some("UTC".to_owned())
+                self.import.in_machine_zone.insert(self.line);
+                Some(self.machine_zone().to_owned())
             }
         }
     }
 
-    /// Reports that times are read as UTC, with the flag that corrects it.
+    fn machine_zone(&self) -> &str {
+        self.options.machine_zone.as_deref().filter(|zone| *zone != "Etc/UTC").unwrap_or("UTC")
+    }
+
+    /// Reports which time zone was assumed, with the flag that corrects it.
     fn report_missing_zone(&mut self) {
-        let Some(line) = self.first_in_utc else { return };
-        let suggestion = match self.options.machine_zone.as_deref() {
-            Some("UTC" | "Etc/UTC") => "this one uses UTC, add that of another with --tz".to_owned(),
-            Some(zone) => format!("add --tz {zone} if the crontab is from this machine"),
-            None => "add it, such as --tz Europe/Berlin".to_owned(),
-        };
-        let hint = format!("cron uses the time zone of its machine: {suggestion}");
-        let detail = "no time zone is given, so the times are read as UTC";
+        let Some(&line) = self.import.in_machine_zone.first() else { return };
+        let detail =
+            format!("no time zone is given, so new jobs get that of this machine, {}", self.machine_zone());
+        let hint = "if the crontab is from another machine, name its zone, as in --tz Europe/Berlin";
         self.import.report(SourceLocation { line, column: None }, Severity::Info, detail, hint);
     }
 
@@ -601,6 +604,15 @@ impl Reader<'_> {
                     .for_each(|events| events.push("output".into()));
             }
         }
+        // A lock or the flag -s says what the author wants.
+        let can_overlap = definition.overlap.is_none() && !flags.contains('s');
+        let of_overlap =
+            can_overlap.then(|| harmful_defaults::adapt_to_cron(&command, &mut definition)).flatten();
+        for detail in
+            of_overlap.into_iter().chain(harmful_defaults::adapt_shutdown(&command, &mut definition))
+        {
+            self.report(Severity::Info, None, detail, "");
+        }
         for flag in flags.chars() {
             self.apply_flag(flag, &mut definition);
         }
@@ -620,6 +632,15 @@ impl Reader<'_> {
         {
             let detail = "its condition needs bash, so it fails where /bin/sh is dash, as it does in cron";
             self.report(Severity::Info, None, detail.into(), "write SHELL=/bin/bash above the line");
+        }
+        if run.contains("/proc/1/fd/") {
+            let detail = "its output goes to process 1, which works only for root in a container, and hides it from the logs";
+            self.report(
+                Severity::Info,
+                None,
+                detail.into(),
+                "remove the redirection; the worker records the output",
+            );
         }
         let mut command = Command::new(run);
         if self.env.get("SHELL").is_none_or(is_posix) {

@@ -23,7 +23,7 @@ use campanile_core::recurrence::cron::{parse_timestamp, timestamp_text};
 use super::go_cron::{self, Dialect};
 use super::names::{UniqueNames, segment_from};
 use super::spanned::{Entry, Kind, ObjectReader, SpannedValue, Unreadable};
-use super::{Import, ImportOptions, ImportedSchedule, Severity, SourceLocation, labels};
+use super::{Import, ImportOptions, ImportedSchedule, Severity, SourceLocation, harmful_defaults, labels};
 use follow_up::ConvertedJob;
 
 const HINT_MACHINE: &str = "set it where the commands run";
@@ -122,6 +122,11 @@ fn convert_job<'a>(
     };
     display_name_and_labels(&mut job, settings, &mut definition, import);
     policies(&mut job, &mut definition, import);
+    if let Some(command) = &definition.target.command
+        && let Some(note) = harmful_defaults::adapt_shutdown(&command.run.clone(), &mut definition)
+    {
+        import.report(at, Severity::Info, note, "");
+    }
     lifetime(&mut job, &mut definition, import);
     definition.paused = job.flag("disabled", import).is_some_and(|(disabled, _)| disabled);
     select_workers(&mut job, &mut definition.target, import);

@@ -26,7 +26,7 @@ use campanile_core::primitives::time::Span;
 
 use super::names::{UniqueNames, segment_from};
 use super::spanned::Unreadable;
-use super::{CommandTarget, Import, ImportOptions, ImportedSchedule, Severity};
+use super::{CommandTarget, Import, ImportOptions, ImportedSchedule, Severity, harmful_defaults};
 use files::{Units, split};
 use name::Name;
 use unit::{NOWHERE, Setting, Unit, list_has};
@@ -146,10 +146,13 @@ impl Job<'_> {
             return Err(format!("{name} is a template; name an instance with --instance"));
         }
         let mut service = service?;
+        let has =
+            |key: &str| timer.settings.iter().any(|setting| setting.section == "Timer" && setting.key == key);
+        let (has_calendar, names_persistent) = (has("OnCalendar"), has("Persistent"));
         let specs = self.specs(&mut timer)?;
-        let target = service::convert(&mut timer, &mut service, self)?.into();
-        // It asks for the default, and without it, systemd says nothing about outages of several machines.
-        timer.flag("Timer", "Persistent")?;
+        let command = service::convert(&mut timer, &mut service, self)?;
+        let (run, target) = (command.run.clone(), command.into());
+        let is_persistent = timer.flag("Timer", "Persistent")?.is_some();
         let descriptions = [&mut timer, &mut service].map(|unit| {
             let text = unit.last("Unit", "Description")?;
             Some(unit.resolve(&text).unwrap_or(text.value))
@@ -164,17 +167,24 @@ impl Job<'_> {
                 hint,
             );
         }
-        let definition = ScheduleDefinition {
+        let mut definition = ScheduleDefinition {
             paused,
             description: descriptions.into_iter().flatten().next().unwrap_or_default(),
             labels: self.options.labels.clone(),
             specs,
             target,
             jitter: self.jitter(&mut timer)?,
-            // systemd starts a service that is still active again when it has ended.
-            overlap: Some("queue_one".to_owned()),
             ..ScheduleDefinition::default()
         };
+        // `Persistent` has no effect on intervals. Most timers without it have just never thought of an outage.
+        if has_calendar && !is_persistent && names_persistent {
+            harmful_defaults::skip_missed_runs(&mut definition);
+        } else if has_calendar
+            && !is_persistent
+            && let Some(note) = harmful_defaults::adapt_shutdown(&run, &mut definition)
+        {
+            self.notes.report(NOWHERE, Severity::Info, format!("{name}: {note}"), "");
+        }
         // A timer and its service become one schedule, so neither depends on another unit through the other.
         for setting in timer.take_dependencies_on(&service.name) {
             if ["Requires", "BindsTo", "Wants"].contains(&setting.key.as_str()) {

@@ -254,13 +254,13 @@ fn an_applied_crontab_only_needs_a_worker() {
 
 #[test]
 fn a_time_zone_that_may_differ_from_cron_is_reported() {
-    let text = "0 1 * * * one\n0 2 * * * two\nCRON_TZ=Europe/Berlin\n0 3 * * * three\nCRON_TZ=Asia/Tokyo\n0 4 * * * four\n";
+    let text = "0 1 * * * one\n0 5 * * * two\nCRON_TZ=Europe/Berlin\n0 3 * * * three\nCRON_TZ=Asia/Tokyo\n0 4 * * * four\n";
     let berlin = Some("Europe/Berlin".to_owned());
     let import =
         read(text.as_bytes(), &CrontabOptions { time_zone: None, machine_zone: berlin, ..options() });
     let expected = [
         "5 CRON_TZ: the lines below it run by the time of Asia/Tokyo, as in cronie",
-        "1 no time zone is given, so the times are read as UTC",
+        "1 no time zone is given, so new jobs get that of this machine, Europe/Berlin",
     ];
     assert_eq!(notes(&import, Severity::Info), expected);
     let hints: Vec<&str> = import.diagnostics.iter().map(|note| note.hint.as_str()).collect();

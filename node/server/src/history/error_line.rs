@@ -95,6 +95,7 @@ mod tests {
             number: 1,
             holder: LeaseHolder::Node(1),
             fencing_token: 1,
+            revision: None,
             started_at: Rfc3339(Timestamp::EPOCH),
             until: None,
             sent_at: None,

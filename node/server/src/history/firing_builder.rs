@@ -88,7 +88,7 @@ impl FiringBuilder {
             Event::AttemptStarted { lease, .. } => self.attempts.push(Attempt::started(lease)),
             Event::CancelRequested { .. } => self.cancel_requested_at = Some(row.at),
             Event::Cancelled { by, .. } => self.cancelled_by = Some(by.clone()),
-            Event::AttemptEnded { attempt, report, outcome, .. } => {
+            Event::AttemptEnded { firing, attempt, report, outcome } => {
                 self.ended_in = Some(LogIndex(position.index));
                 let ran = self.end_attempt(attempt.0, |running, was_cancelled| match report {
                     None if was_cancelled => running.cancelled(row.at),
@@ -96,6 +96,10 @@ impl FiringBuilder {
                 });
                 if let Some(report) = report.as_ref().filter(|_| !ran) {
                     self.count_late_report(attempt.0, row.at, report);
+                }
+                if let Some(reason) = outcome.skip_reason() {
+                    self.skipped =
+                        Some((reason, SkippedRange { from: Rfc3339(firing.scheduled_at), count: 1 }));
                 }
                 if let AfterAttempt::End { state, .. } = outcome {
                     self.end = Some(end_state_name(*state));
@@ -106,6 +110,9 @@ impl FiringBuilder {
             Event::ReportedLate { attempt, report, correction: Since(Some(correction)), .. } => {
                 self.count_late_report(attempt.0, row.at, report);
                 (self.end, self.overdue) = (Some(end_state_name(correction.to)), false);
+            }
+            Event::ReportedLate { attempt, report, is_decisive: Since(true), .. } => {
+                self.count_late_report(attempt.0, row.at, report);
             }
             Event::ReportedLate { attempt, report, .. } => {
                 let is_it = |known: &&mut Attempt| known.number == attempt.0 && known.settled_at.is_some();
@@ -184,12 +191,14 @@ impl FiringBuilder {
         let first = self.attempts.get(requeued).filter(|first| first.number as usize == requeued + 1);
         let is_unstarted = live.is_some_and(|live| live.attempt.0 as usize == requeued) && self.end.is_none();
         let started_at = first.map(|first| first.started_at.0).or(is_unstarted.then_some(now));
+        let revision = live.map(|live| live.revision.0).or_else(|| self.attempts.last()?.revision);
         Firing {
-            worker_was_away: self.worker_was_away(waits.machine),
+            worker_was_away: self.worker_was_away(waits.machine)
+                || live.is_some_and(|it| waits_for_its_worker(it, waits.machine)),
             id: id.to_string(),
             schedule: None,
             uid: id.uid.to_string(),
-            revision: decided.revision.0,
+            revision: revision.unwrap_or(decided.revision.0),
             scheduled_at: Rfc3339(id.scheduled_at),
             run: id.run.shown(),
             kind: decided.kind.as_str().into(),
@@ -278,6 +287,10 @@ impl FiringBuilder {
             // Clients compare these texts, so they must not change: only that of a freeze starts with "it".
             let it = if matches!(hold, Hold::Freeze(_)) { "it " } else { "" };
             return Some(pending::describe_hold_of(it, machine, &live.definition, hold));
+        }
+        if let Some(wait) = live.filter(|_| self.end.is_none()).and_then(|live| pending::exclusion(live, now))
+        {
+            return Some(wait.to_owned());
         }
         if self.overdue {
             return Some(self.deadline_reason(machine));
@@ -372,6 +385,12 @@ fn build_from_state(builder: FiringBuilder, firing: &DecidedFiring, machine: &Ma
     shown
 }
 
+/// Returns true if a firing is only for a permanent worker that is away.
+fn waits_for_its_worker(live: &Live, machine: &Machine) -> bool {
+    let only = live.worker.as_deref().filter(|_| live.lease().is_none()).zip(machine.schedule(live.id.uid));
+    only.is_some_and(|(worker, schedule)| machine.roster().is_away_for(schedule, worker))
+}
+
 /// Returns how a firing ended, if its schedule still remembers it.
 fn end_of(id: FiringId, machine: &Machine) -> &'static str {
     let outcomes = machine.schedule(id.uid).into_iter().flat_map(|schedule| schedule.newest_outcomes());
@@ -387,10 +406,10 @@ fn decision_of(firing: &DecidedFiring) -> DecisionRow {
 /// Returns the state of an unfinished firing, and the earliest start if it waits for a time.
 pub(crate) fn phase_of(live: &Live) -> (&'static str, Option<Rfc3339>) {
     match live.phase {
+        Phase::Running(_) => ("running", None),
         _ if live.is_on_hold.0 => ("waiting", None),
         Phase::Ready => ("queued", None),
         Phase::Waiting { until } => ("waiting", Some(Rfc3339(until))),
-        Phase::Running(_) => ("running", None),
         Phase::Blocked => ("waiting", None),
     }
 }

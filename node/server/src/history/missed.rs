@@ -1,6 +1,6 @@
 //! Finds missed runs: those that were due, never started, and were not held on purpose.
 //!
-//! No single row says this. A dead worker leaves cancelled firings and no skips, while the catch-up rule records the
+//! No single row says this. A dead worker leaves firings without an attempt, while the catch-up rule records the
 //! same skips after a planned freeze as after an outage. So this module collects all runs that never started, and
 //! compares them with the freezes and the pauses of queues at their time.
 
@@ -83,6 +83,20 @@ impl HistoryStore {
         }
         Ok(found)
     }
+
+    /// Returns `frozen` or `queue_paused` if that held the work of a schedule at a time. Slow.
+    pub(super) fn hold_at(
+        &self,
+        machine: &Machine,
+        uid: ScheduleUid,
+        namespace: &str,
+        at: Timestamp,
+    ) -> Result<Option<&'static str>, Problem> {
+        let mut search = Search::default();
+        read_back_to(self, Some(at), |row| search.add_hold(&row))?;
+        let schedule = machine.schedule(uid).map(|schedule| &**schedule);
+        Ok(PastHolds::new(machine, &search.hold_rows).at(namespace, schedule, at))
+    }
 }
 
 /// Visits the rows that were written since a time, newest first. Returns false if there are too many.
@@ -130,7 +144,7 @@ impl UnstartedRun {
             return None;
         }
         if self.fired {
-            return hold_at(self.ended_at);
+            return hold_at(self.ended_at).or_else(|| hold_at(self.from.halfway_to(self.ended_at)));
         }
         // The one run of a freeze also stands for a time that is due exactly at its end.
         let margin = Span::from_millis(u64::from(self.reason == SkipReason::Coalesced.as_str()));
@@ -229,6 +243,7 @@ impl Search {
                 let reason = match state {
                     FiringResult::Cancelled => "cancelled",
                     FiringResult::TimedOut => "timed_out",
+                    FiringResult::Skipped(reason, _) => reason.as_str(),
                     // These are the results of jobs that run elsewhere, or that may have run before a restore.
                     FiringResult::Succeeded | FiringResult::Failed | FiringResult::Unknown => return,
                 };

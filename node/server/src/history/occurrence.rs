@@ -1,10 +1,11 @@
 //! What the ledger contains about one schedule at one scheduled time: its incarnation, its definition, its state, and
 //! the decision.
 //!
-//! Each query is an index lookup or a binary search, so its cost does not grow with the ledger. This module only
-//! collects facts; `reports::explain` interprets them.
+//! Each query is an index lookup, a binary search or a scan with a limit, so its cost does not grow with the ledger. This
+//! module only collects facts; `reports::explain` interprets them.
 
-use std::ops::ControlFlow;
+use std::collections::BTreeSet;
+use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 
 use campanile_api::firing::{DecisionInfo, Firing};
@@ -32,6 +33,8 @@ const MAX_SCANNED_KEYS: usize = 4_096;
 const MAX_READ_ROWS: usize = 64;
 /// Shorter delays need no explanation.
 pub(crate) const NOTABLE_DELAY: Span = Span::from_millis(100);
+/// Shorter waits are not worth the search for a freeze or a pause.
+const LONG_WAIT: Span = Span::from_secs(2);
 /// One minute in milliseconds. Firings in the same minute count as nearby.
 const MINUTE: i64 = 60_000;
 
@@ -62,6 +65,14 @@ pub(crate) struct OccurrenceRecord {
     pub(crate) mark: Option<Timestamp>,
     /// The outage (a time without a working leader) between the scheduled time and its decision.
     pub(crate) outage: Option<OutageRecord>,
+    /// When the first run has started, or was skipped while it waited.
+    pub(crate) waited_until: Option<Timestamp>,
+    /// The first outage between its decision and that time.
+    pub(crate) outage_in_wait: Option<OutageRecord>,
+    /// `frozen`, `queue_paused` or `paused`, if that held the first run halfway through a long wait for its first attempt.
+    pub(crate) hold_in_wait: Option<&'static str>,
+    /// The same for the time from its scheduled time to its decision.
+    pub(crate) hold_before_decision: Option<&'static str>,
     /// The leader that made the decision, if it became the leader after the scheduled time.
     pub(crate) new_leader: Option<(Timestamp, u64)>,
     /// A firing in the same minute that was started by hand, by a backfill or by another firing.
@@ -143,8 +154,22 @@ impl HistoryStore {
             firings.first().map(|firing| firing.revision).or(skip.as_ref().map(|skip| skip.revision));
         let definition = reader.definition_in_force(uid, revision, at, index)?;
         let since = definition.as_ref().map(|definition| definition.mark);
+        let waited_until = firings.first().map(|first| self.end_of_wait(first)).transpose()?.flatten();
+        let outage_in_wait =
+            decided_at.zip(waited_until).map(|(from, to)| self.outage_between(from.next_millis(), to));
+        let started_at = firings.first().and_then(|first| Some(first.attempts.first()?.started_at.0));
+        let hold = |from: Option<Timestamp>, to: Option<Timestamp>| match from.zip(to) {
+            Some((from, to)) if to.since(from) >= LONG_WAIT => {
+                self.hold_between(machine, uid, name, from..to)
+            }
+            _ => Ok(None),
+        };
         Ok(Some(OccurrenceRecord {
             uid,
+            waited_until,
+            hold_in_wait: hold(decided_at, started_at)?,
+            hold_before_decision: hold(Some(at), firings.first().and(decided_at))?,
+            outage_in_wait: outage_in_wait.transpose()?.flatten(),
             created_later,
             known_since: self.reaches_back_to(machine)?,
             past: self.schedule_at(uid, index)?,
@@ -164,6 +189,31 @@ impl HistoryStore {
             skip,
             search_complete: searched,
         }))
+    }
+
+    fn hold_between(
+        &self,
+        machine: &Machine,
+        uid: ScheduleUid,
+        name: &ScheduleName,
+        wait: Range<Timestamp>,
+    ) -> Result<Option<&'static str>, Problem> {
+        let middle = wait.start.halfway_to(wait.end);
+        let then = self.schedule_at(uid, self.last_index_before(changes_of(uid), middle)?)?;
+        // What a user asks for in a pause is not held.
+        if matches!(then.state, ScheduleState::Paused { .. }) && then.since >= Some(wait.start) {
+            return Ok(Some("paused"));
+        }
+        self.hold_at(machine, uid, name.namespace(), middle)
+    }
+
+    /// Returns when a firing has started, or was skipped while it waited.
+    fn end_of_wait(&self, firing: &Firing) -> Result<Option<Timestamp>, Problem> {
+        let Some(id) = firing.id.parse::<FiringId>().ok().filter(|_| firing.state == "skipped") else {
+            return Ok(firing.attempts.first().map(|first| first.started_at.0));
+        };
+        let last = self.firing_entries(id, id.run.0)?.pop();
+        Ok(last.map(|entry| self.row_of(&entry)).transpose()?.flatten().map(|row| row.at))
     }
 
     /// Returns true if a schedule that has had this name and is deleted now has decided the time `at`, or if the rows that would
@@ -425,7 +475,7 @@ impl HistoryReader<'_> {
         Ok(found)
     }
 
-    /// Returns the firing that blocked this one, and when that firing ended.
+    /// Returns the last firing before this one and its end, if earlier firings were running for most of its wait.
     fn blocked_by(
         &mut self,
         uid: ScheduleUid,
@@ -437,10 +487,32 @@ impl HistoryReader<'_> {
         if started.since(firing.decided.at.0) < NOTABLE_DELAY {
             return Ok(None);
         }
-        let decided = Position::new(firing.decided.index, 0);
-        let Some(other) = self.running_at(uid, firing.scheduled_at.0, decided)? else { return Ok(None) };
-        let ended = self.firing(other)?.and_then(|other| other.attempts.last()?.settled_at);
-        Ok(ended.map(|at| (other, at.0)).filter(|(_, at)| *at <= started))
+        let mut earlier = BTreeSet::new();
+        let window = Window { after: None, before: Some(firing.scheduled_at.0.as_millis()) };
+        self.scan(uid, window, Order::Descending, |_, entry| {
+            if entry.key.run != index_keys::SKIPS && entry.key.position.index > firing.decided.index {
+                earlier.insert(index_keys::firing_of(entry.key));
+            }
+            Ok(if earlier.len() == MAX_READ_ROWS {
+                ControlFlow::Break(())
+            } else {
+                ControlFlow::Continue(())
+            })
+        })?;
+        let (decided, is_long_line) = (firing.decided.at.0, earlier.len() == MAX_READ_ROWS);
+        let (mut busy, mut last) = (0, None);
+        for id in earlier {
+            let Some(other) = self.firing(id)?.filter(|other| other.worker == firing.worker) else {
+                continue;
+            };
+            for attempt in &other.attempts {
+                let Some(Rfc3339(end)) = attempt.settled_at.filter(|end| end.0 <= started) else { continue };
+                busy += end.since(attempt.started_at.0.max(decided)).as_millis();
+                last = last.max(Some((end, id)));
+            }
+        }
+        let is_cause = is_long_line || 2 * busy > started.since(decided).as_millis();
+        Ok(last.filter(|_| is_cause).map(|(end, id)| (id, end)))
     }
 
     /// Returns the next firing that the same entry decided.

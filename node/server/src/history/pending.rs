@@ -75,6 +75,9 @@ impl<'a> Waits<'a> {
         if let Some(hold) = lasting_hold(machine, firing, now) {
             return describe_hold(machine, &firing.definition, hold).into();
         }
+        if let Some((wait, until)) = exclusion(firing, now).zip(firing.excluded_until()) {
+            return format!("it {wait}, until {}", timestamp_text(until)).into();
+        }
         Wait::from(match (&firing.phase, &firing.definition.target) {
             (Phase::Running(_), _) => format!("attempt {} is running", firing.attempt),
             (_, Target::Ping(..)) => format!("it waits for a ping until {}", timestamp_text(firing.begin_by)),
@@ -205,6 +208,11 @@ impl<'a> Waits<'a> {
 pub(crate) fn lasting_hold<'a>(machine: &'a Machine, firing: &'a Firing, now: Timestamp) -> Option<Hold<'a>> {
     hold::for_firing(machine, firing, now)
         .filter(|hold| !matches!(hold, Hold::QueuePause(..) | Hold::QueueLimit(_)))
+}
+
+/// Describes the wait of a late run that must not start inside an exclusion.
+pub(crate) fn exclusion(firing: &Firing, now: Timestamp) -> Option<&'static str> {
+    firing.excluded_until().filter(|until| *until > now).map(|_| "waits for the end of an exclusion")
 }
 
 /// Describes a hold on the work of a definition.

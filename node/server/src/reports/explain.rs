@@ -11,6 +11,8 @@
 mod text;
 mod timer;
 
+use std::ops::Range;
+
 use campanile_api::after::PeriodStatus;
 use campanile_api::explain::{
     self as wire, ExcludedBy, Explanation, LatencyStep, LeaderGap, NearestOccurrences, StateAtTime,
@@ -41,6 +43,7 @@ use text::format_time;
 
 /// Daylight saving gaps and overlaps are not longer than this: 3 hours.
 const DST: Span = Span::from_secs(3 * 3600);
+const DAY: Span = Span::from_secs(86_400);
 const MINUTE: i64 = 60_000;
 
 /// The facts for an explanation.
@@ -60,6 +63,8 @@ struct ExplainContext<'a> {
     blocker: Option<String>,
     /// The reason in the list of missed runs, if the first run has ended without having started.
     missed_because: Option<String>,
+    /// The exclusion that has begun while the first run was waiting.
+    exclusion: Option<Range<Timestamp>>,
     /// The paused worker that a schedule for every worker has left out.
     left_out: Option<String>,
     paused_worker: Option<String>,
@@ -140,6 +145,7 @@ impl Reports<'_> {
         };
         let mut context = ExplainContext {
             missed_because,
+            exclusion: self.exclusion_in_wait(machine, &record),
             paused_worker: paused_worker.or_else(|| left_out.clone().filter(|_| has_no_worker)),
             queue: schedule.and_then(|live| live.definition.target.queue()).map(ToString::to_string),
             runs_after_freeze,
@@ -170,6 +176,19 @@ impl Reports<'_> {
         context.verdict = classify(&context);
         Ok(context.explanation())
     }
+
+    /// Returns the exclusion, if there is one, that has begun while a scheduled run was waiting for its first attempt.
+    fn exclusion_in_wait(&self, machine: &Machine, record: &OccurrenceRecord) -> Option<Range<Timestamp>> {
+        let firing = record.main_firing().filter(|it| matches!(&*it.kind, "scheduled" | "catch_up"))?;
+        let (at, until) = (firing.scheduled_at.0, record.waited_until?);
+        let definition = Some(&record.definition.as_ref()?.definition).filter(|it| !it.exclude.is_empty())?;
+        let series = self.planners.with(|planner| planner.series(machine, definition)).ok()?;
+        // The last one counts, so the search begins a day before the end of the wait.
+        let from = at.max(until - DAY);
+        let start = series.first_excluded(from, until.since(from)).filter(|start| *start < until)?;
+        Some(start..series.open_period(start).from)
+            .filter(|time| time.end <= until || firing.attempts.is_empty())
+    }
 }
 
 /// Returns a worker that has been paused since before `at`, if the schedule would otherwise run there too.
@@ -192,9 +211,14 @@ impl ExplainContext<'_> {
         if matches!(self.record.past.state, ScheduleState::Paused { .. }) {
             return Some("it was paused".into());
         }
+        let is_frozen = self.record.hold_before_decision == Some("frozen");
         if let Some(outage) = self.record.outage {
             let (from, to) = (format_time(outage.from), format_time(outage.to));
-            return Some(format!("there was no working leader from {from} to {to}"));
+            let and = if is_frozen { ", and a freeze held it" } else { "" };
+            return Some(format!("there was no working leader from {from} to {to}{and}"));
+        }
+        if is_frozen {
+            return Some("a freeze held it".into());
         }
         let (at, node) = self.record.new_leader?;
         Some(format!("node {node} became leader only at {}", format_time(at)))
@@ -202,7 +226,7 @@ impl ExplainContext<'_> {
 
     fn explanation(&self) -> Explanation {
         let Self { record, check, .. } = self;
-        let steps = latency_steps(record, self.why_late());
+        let steps = latency_steps(record, self.why_late(), self.exclusion.as_ref());
         let sentences = text::render(self, &steps);
         let existed = record.created_later.is_none();
         Explanation {
@@ -541,7 +565,11 @@ fn ignoring_dst_rules(spec: &Spec) -> Spec {
 
 /// Splits the time from the scheduled time to the end of the first run into steps, and explains the long ones. Returns
 /// nothing if there was no run. `cause` is the known reason for a late decision.
-fn latency_steps(record: &OccurrenceRecord, cause: Option<String>) -> Vec<LatencyStep> {
+fn latency_steps(
+    record: &OccurrenceRecord,
+    cause: Option<String>,
+    exclusion: Option<&Range<Timestamp>>,
+) -> Vec<LatencyStep> {
     let Some(firing) = record.firings.first() else { return Vec::new() };
     let mut builder = StepBuilder { last: firing.scheduled_at.0, steps: Vec::new() };
     builder.add_step("decided", None, firing.decided.at.0, |_| why_decided_late(record, firing, cause));
@@ -549,7 +577,7 @@ fn latency_steps(record: &OccurrenceRecord, cause: Option<String>) -> Vec<Latenc
         let before = index.checked_sub(1).and_then(|before| firing.attempts.get(before));
         let number = Some(attempt.number);
         builder.add_step("attempt_started", number, attempt.started_at.0, |_| match before {
-            None => late_start_reason(record, attempt),
+            None => late_start_reason(record, attempt, exclusion),
             Some(before) => {
                 Some(format!("the wait before attempt {} after {}", attempt.number, ended(before)))
             }
@@ -611,10 +639,26 @@ fn why_decided_late(record: &OccurrenceRecord, firing: &Firing, cause: Option<St
     Some(format!("the leader was late{or_frozen}"))
 }
 
-fn late_start_reason(record: &OccurrenceRecord, attempt: &Attempt) -> Option<String> {
+fn late_start_reason(
+    record: &OccurrenceRecord,
+    attempt: &Attempt,
+    exclusion: Option<&Range<Timestamp>>,
+) -> Option<String> {
     let definition = &record.definition.as_ref()?.definition;
     if definition.target.ping().is_some() {
         return Some("it waited for a ping of the job".into());
+    }
+    match record.hold_in_wait {
+        Some("frozen") => return Some("a freeze held it".into()),
+        Some("queue_paused") => return Some("its queue was paused".into()),
+        Some(_) => return Some("the schedule was paused".into()),
+        None => {}
+    }
+    if let Some(Range { end, .. }) = exclusion {
+        return Some(format!(
+            "it was late, and could not start inside an exclusion, which ended at {}",
+            format_time(*end)
+        ));
     }
     if let Some((other, at)) = record.held_by
         && matches!(
@@ -625,7 +669,22 @@ fn late_start_reason(record: &OccurrenceRecord, attempt: &Attempt) -> Option<Str
         let rule = definition.policy.overlap.as_str();
         return Some(format!("it waited for {other}, which settled at {} (overlap {rule})", format_time(at)));
     }
-    if definition.policy.jitter != Jitter::default() {
+    let decided = record.firings.first()?.decided.at.0;
+    let waited = attempt.started_at.0.since(decided);
+    if let Some(outage) = record
+        .outage_in_wait
+        .filter(|it| 2 * it.to.since(it.from.max(decided)).as_millis() > waited.as_millis())
+    {
+        let (from, to) = (format_time(outage.from), format_time(outage.to));
+        return Some(format!("there was no working leader from {from} to {to}"));
+    }
+    let is_jitter = match definition.policy.jitter {
+        Jitter::Fixed(max) => {
+            max > Span::ZERO && waited.as_millis() <= max.as_millis() + NOTABLE_DELAY.as_millis()
+        }
+        Jitter::Auto => waited <= Span::from_secs(11),
+    };
+    if is_jitter {
         let max = match definition.policy.jitter {
             Jitter::Auto => "auto".to_owned(),
             Jitter::Fixed(max) => max.to_string(),

@@ -254,6 +254,7 @@ fn ended(counts: &mut OutcomeCounts, state: FiringResult) -> &mut u64 {
         FiringResult::TimedOut => &mut counts.timed_out,
         FiringResult::Cancelled => &mut counts.cancelled,
         FiringResult::Unknown => &mut counts.unknown,
+        FiringResult::Skipped(reason, _) => counts.skipped.entry(reason.as_str().to_owned()).or_default(),
     }
 }
 

@@ -80,7 +80,6 @@ impl Service {
                 .into_iter()
                 .chain(lint::check_references(machine, &schedule.definition, |_| false))
                 .chain(calendars)
-                .chain(lint::check_held_firings(machine, schedule, self.now()))
                 .collect()
         });
         let (note, until) = match &schedule.state {
@@ -92,7 +91,11 @@ impl Service {
         let running =
             live().take(LIVE_SHOWN).filter(|firing| matches!(firing.phase, Phase::Running(_))).count();
         let running = u32::try_from(running).unwrap_or(u32::MAX);
-        let held = if schedule.is_active() { 0 } else { live().filter(|firing| firing.is_on_hold.0).count() };
+        let held = if schedule.is_active() {
+            0
+        } else {
+            live().filter(|firing| firing.is_on_hold.0 && firing.lease().is_none()).count()
+        };
         let (now, roster) = (self.now().max(machine.clock()), machine.roster());
         let waiting_since = pending::waiting_since(machine, schedule, now);
         let away = roster.away_for(schedule).filter(|_| schedule.needs_workers());

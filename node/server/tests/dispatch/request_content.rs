@@ -11,7 +11,7 @@ use campanile_core::machine::command::{
 };
 use campanile_core::model::attempt::AttemptResult;
 use campanile_core::model::definition::{
-    Action, After, Deadline, Definition, Policy, ScheduleName, Target, Webhook,
+    Action, After, Deadline, Definition, Policy, QueueTarget, ScheduleName, Target, Webhook,
 };
 use campanile_core::model::event::{AfterAttempt, Event};
 use campanile_core::model::firing::FiringResult;
@@ -145,23 +145,20 @@ async fn without_a_secret_there_is_no_signature() {
 #[tokio::test(start_paused = true)]
 async fn a_missing_or_invalid_secret_fails_the_firing_without_a_request() {
     let cluster = TestCluster::with_limits(DispatchLimits { in_flight: 1, per_host: 2 });
-    let receiver = Receiver::held(ok).await;
+    let receiver = Receiver::held(|_| StatusCode::SERVICE_UNAVAILABLE.into_response()).await;
     put_secret(&cluster, "hook", OLD).await;
     put_secret(&cluster, "word", "sesame").await;
-    cluster.put("a/blocks", &on_demand(&receiver.url)).await;
-    cluster.trigger("a/blocks").await;
-    receiver.wait_for(1).await;
-    // The waiting firing keeps its definition with the secret; the next one has none.
     cluster.put("a/b", &signed_by(on_demand(&receiver.url), "hook")).await;
-    let signed = cluster.trigger("a/b").await;
-    cluster.put("a/b", &on_demand(&receiver.url)).await;
+    cluster.trigger("a/b").await;
+    receiver.wait_for(1).await;
+    // The retry keeps its definition with the secret, because the new one has another kind of target.
+    let target = Target::Queue(QueueTarget { queue: "q".into(), priority: 0, workers: None }.into());
+    cluster.put("a/b", &Definition { target, ..on_demand(&receiver.url) }).await;
     let delete = DeleteSecret { name: "hook".into(), condition: Precondition::None, request: request() };
     let deleted = cluster.propose(|_, _| Some(Operation::DeleteSecret(delete))).await;
     assert_eq!(deleted, Some(Reply::Deleted(true)));
     receiver.release(1);
-    // The slot is free before the first result is committed, so the two can end in either order.
-    let mut events = cluster.settled(2).await;
-    events.retain(|event| matches!(event, Event::AttemptEnded { firing, .. } if *firing == signed));
+    let events = cluster.settled(2).await;
     assert_eq!(last_report(&events), (AttemptResult::Failed, "there is no secret hook".into()));
     cluster.put("a/c", &signed_by(on_demand(&receiver.url), "word")).await;
     cluster.trigger("a/c").await;

@@ -123,6 +123,7 @@ impl Log {
             items = query::work_now(machine, at)
                 .into_iter()
                 .map(|firing| BeginAttempt {
+                    revision: Default::default(),
                     firing: firing.id,
                     attempt: AttemptNumber(firing.attempt.0 + 1),
                     ttl: Span::from_secs(30),

@@ -259,7 +259,10 @@ pub(crate) fn minutely_with(fields: &Value) -> Value {
 
 /// Returns the definition with policies that merge no runs: they overlap, and those of the last minute catch up.
 pub(crate) fn unmerged(definition: Value) -> Value {
-    merged(definition, &serde_json::json!({"overlap": "allow", "catch_up": {"mode": "all", "window": "1m"}}))
+    merged(
+        definition,
+        &serde_json::json!({"overlap": "allow", "catch_up": {"mode": "all", "window": "1m", "in_queue": false}}),
+    )
 }
 
 /// Returns the object with these fields added or changed.

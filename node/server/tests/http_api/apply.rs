@@ -261,7 +261,7 @@ async fn a_preset_is_expanded_and_explicit_fields_win() {
         json!([null, "at_most_once", {"mode": "latest", "window": "unlimited", "in_queue": true}, 20]);
     for (name, expected) in [
         ("plain", plain.clone()),
-        ("own", json!([null, "at_least_once", {"mode": "all", "window": "1h"}, 3])),
+        ("own", json!([null, "at_least_once", {"mode": "all", "window": "1h", "in_queue": true}, 3])),
         ("hook", json!([null, "at_least_once", plain[2], 20])),
     ] {
         assert_eq!(policies(api.get(&format!("/v1/schedules/a/{name}")).await.body), expected, "{name}");

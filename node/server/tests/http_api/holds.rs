@@ -162,7 +162,7 @@ async fn a_cluster_that_was_not_restored_has_nothing_to_release() {
 }
 
 #[tokio::test]
-async fn held_times_are_in_the_preview_and_a_change_of_the_times_warns_about_their_run() {
+async fn held_times_are_in_the_preview() {
     let api = Api::leader();
     api.put("/v1/schedules/a/night", &schedule(&json!([{"cron": "30 0 * * *"}]))).await;
     api.put(
@@ -173,6 +173,4 @@ async fn held_times_are_in_the_preview_and_a_change_of_the_times_warns_about_the
     api.advance(Span::from_secs(3_600));
     let preview = api.get("/v1/upcoming?to=2026-12-01T02:00:00Z&freeze=run_once").await.body;
     assert_eq!(preview["frozen"], json!([{"schedule": "a/night", "late": 1, "skipped": 0}]));
-    let moved = api.put("/v1/schedules/a/night", &schedule(&json!([{"cron": "30 4 * * *"}]))).await;
-    assert!(moved.text.contains("held_old_revision"), "{}", moved.text);
 }

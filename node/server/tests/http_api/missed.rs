@@ -27,7 +27,7 @@ async fn summary(api: &Api) -> Value {
 async fn the_runs_that_a_dead_worker_loses_are_missed() {
     let api = without_worker().await;
     (0..4).for_each(|_| api.next_minute());
-    assert_eq!(summary(&api).await, json!([3, 0, "not_taken"]));
+    assert_eq!(summary(&api).await, json!([3, 0, "no_worker"]));
     assert_eq!(api.get("/v1/missed?namespace=b").await.body["missed"], 0);
     let counted = api.get("/v1/missed?count_only=true&after=2026-12-01T00:01:00Z").await.body;
     assert_eq!(
@@ -97,7 +97,7 @@ async fn a_paused_queue_misses_nothing_until_it_is_resumed() {
     api.advance(Span::from_secs(1));
     api.post("/v1/queues/db/resume", &json!({})).await;
     api.next_minute();
-    assert_eq!(summary(&api).await, json!([1, 2, "not_taken"]));
+    assert_eq!(summary(&api).await, json!([1, 2, "no_worker"]));
 }
 
 #[tokio::test]

@@ -169,7 +169,7 @@ async fn only_its_own_team_sees_that_a_host_has_asked_a_queue_to_wait() {
 }
 
 #[tokio::test]
-async fn the_webhooks_of_a_team_that_is_taken_off_a_queue_wait_and_an_edit_names_them() {
+async fn the_webhooks_of_a_team_that_is_taken_off_a_queue_wait_until_an_edit_moves_them() {
     let api = cluster().await;
     api.send_as("right", "PUT", "/v1/schedules/b/x", &webhook("qb")).await;
     api.send_as("right", "PUT", "/v1/queues/qb", &json!({"namespaces": ["a"]})).await;
@@ -177,13 +177,10 @@ async fn the_webhooks_of_a_team_that_is_taken_off_a_queue_wait_and_an_edit_names
     api.log.begin();
     let firings = api.send_as("right", "GET", "/v1/schedules/b/x/firings", &Value::Null).await.text;
     assert!(firings.contains("is not for its namespace"), "{firings}");
-    for path in ["/v1/schedules/b/x?dry_run=true", "/v1/schedules/b/x"] {
-        let edited = api.send_as("right", "PUT", path, &minutely()).await.text;
-        assert!(
-            edited.contains("stay in queue qb") && edited.contains("--schedule b/x --queue qb"),
-            "{edited}"
-        );
-    }
+    api.send_as("right", "PUT", "/v1/schedules/b/x", &minutely()).await;
+    api.log.begin();
+    let firings = api.send_as("right", "GET", "/v1/schedules/b/x/firings", &Value::Null).await.body;
+    assert_eq!(firings["items"][0]["state"], "running", "{firings}");
 }
 
 #[tokio::test]

@@ -86,17 +86,3 @@ async fn a_recreated_schedule_lists_only_its_own_revisions() {
     let forged = api.get(&format!("{PATH}/revisions?page_token=nonsense")).await;
     assert_eq!(forged.problem(), (400, "bad_request"));
 }
-
-#[tokio::test]
-async fn an_edit_of_the_target_counts_the_waiting_runs_that_keep_the_old_one() {
-    let (api, path) = (Api::leader(), "/v1/schedules/a/job");
-    let job = |run: &str| json!({"specs": [], "target": {"command": {"run": run}}});
-    api.put(path, &job("old")).await;
-    for _ in 0..2 {
-        api.advance(Span::from_secs(1));
-        api.post(&format!("{path}/trigger"), &json!({})).await;
-    }
-    assert!(!api.put(path, &job("old")).await.text.contains("old_target"));
-    let edited = api.put(path, &job("new")).await.text;
-    assert!(edited.contains("2 waiting runs keep the earlier target"), "{edited}");
-}

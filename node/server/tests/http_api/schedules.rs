@@ -340,7 +340,7 @@ async fn a_field_of_a_newer_format_version_is_refused_by_every_node() {
     let (leader, mut schedule) = (Api::at_version(4), minutely());
     // The defaults need a newer version too.
     schedule["overlap"] = json!("allow");
-    schedule["catch_up"] = json!({"window": "1m"});
+    schedule["catch_up"] = json!({"window": "1m", "in_queue": false});
     schedule["retry"] = json!({"max_attempts": 5});
     assert_eq!(leader.put("/v1/schedules/a/b", &schedule).await.status, 201);
     let committed = leader.log.committed();

@@ -81,7 +81,7 @@ async fn a_run_that_a_paused_queue_has_held_is_explained_so() {
     api.advance(Span::from_secs(1));
     api.post("/v1/queues/q/resume", &json!({})).await;
     let text = api.get("/v1/explain/a/job?at=2026-12-01T00:01:00Z").await.text;
-    assert!(text.contains("never started: its queue was paused"), "{text}");
+    assert!(text.contains("was skipped: its queue was paused"), "{text}");
 }
 
 #[tokio::test]

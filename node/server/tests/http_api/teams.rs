@@ -368,12 +368,7 @@ async fn fields_that_do_not_do_what_they_seem_to_get_a_warning() {
         let body = minutely_with(&json!({"specs": [{"cron": cron}]}));
         send(&api, "", &format!("PUT /v1/schedules/a/{name}"), &body).await;
     }
-    let tokyo = |exclusion| json!({"specs": [{"cron": "0 8 * * *", "time_zone": "Asia/Tokyo"}], "exclude": [exclusion]});
     for (fields, expected) in [
-        (tokyo(json!({"cron": "* * * * sat,sun"})), "exclusion_in_utc"),
-        (tokyo(json!({"cron": "* * * * sat,sun", "time_zone": "Etc/UTC"})), ""),
-        (tokyo(json!({"cron": "0 0 * * sat,sun", "time_zone": "Asia/Tokyo"})), "excludes_nothing"),
-        (tokyo(json!({"cron": "* * 29 2 *", "time_zone": "Asia/Tokyo"})), ""),
         (
             json!({"specs": [], "after": ["daily"], "exclude": [{"cron": "* * * * *"}], "max_firings": 3}),
             "no_effect no_effect",

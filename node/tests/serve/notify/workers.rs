@@ -74,8 +74,8 @@ fn firings_without_a_worker_are_reported_once_while_they_wait_and_count_as_late(
     assert_eq!(fixture.subjects(), ["default/job is waiting: `no worker for queue default`"]);
     assert!(fixture.text(&["schedule", "ls", "--status", "waiting"]).contains("no worker for queue default"));
 
-    let paused = fixture.text(&["schedule", "pause", "job"]);
-    assert!(paused.contains("waiting firings will still run, unless you add --waiting hold"), "{paused}");
+    let paused = fixture.text(&["schedule", "pause", "job", "--waiting", "run"]);
+    assert!(paused.contains("firings will still run"), "{paused}");
     let waiting = fixture.json_lines(&["firing", "ls", "-s", "job"]);
     let kept = waiting[waiting.len() - 2]["scheduled_at"].as_str().unwrap();
     let cancelled = fixture.text(&["firing", "cancel", "--queue", "default", "--before", kept]);
@@ -86,6 +86,13 @@ fn firings_without_a_worker_are_reported_once_while_they_wait_and_count_as_late(
     assert_eq!(fixture.subjects()[1..], ["default/job no longer waits for a worker"]);
     let started = fixture.json_lines(&["firing", "ls", "-s", "job"]);
     assert!(started[started.len() - 2]["start_delay_ms"].as_u64().unwrap() > 6_000, "{started:?}");
+
+    fixture.text(&["schedule", "create", "other", "--every", "1s", "--queue", "none", "--command", "true"]);
+    until(|| !fixture.json_lines(&["firing", "ls", "-s", "other"]).is_empty());
+    assert_eq!(
+        fixture.text(&["schedule", "pause", "other"]),
+        "paused default/other; the runs that were waiting are skipped\n"
+    );
 }
 
 #[test]
@@ -111,7 +118,7 @@ fn a_stopped_worker_gives_one_message_while_it_is_away_and_one_when_it_is_back()
 }
 
 #[test]
-fn each_scheduled_time_records_a_machine_that_is_away_until_it_is_forgotten() {
+fn each_scheduled_time_waits_for_a_machine_that_is_away_until_it_is_forgotten() {
     let fixture = Fixture::new();
     let _node = fixture.start(SPEEDUP);
     let (_stays, leaves) = (fixture.worker("stays"), fixture.worker("leaves"));
@@ -119,7 +126,7 @@ fn each_scheduled_time_records_a_machine_that_is_away_until_it_is_forgotten() {
     drop(leaves);
     fixture.text(&["schedule", "create", "certs", "--every", "1s", "--command", "true", "--every-worker"]);
     let newest = || fixture.json_lines(&["firing", "ls", "-s", "certs", "--limit", "4"]);
-    until(|| newest().iter().any(|firing| firing["reason"] == "worker leaves was away"));
+    until(|| newest().iter().any(|firing| firing["worker"] == "leaves" && firing["worker_was_away"] == true));
     fixture.wait_for_messages();
     assert_eq!(fixture.subjects(), ["worker leaves is away (default/certs)"]);
 

@@ -128,7 +128,7 @@ export function Concurrency() {
           <YesOrNo
             at="/catch_up/in_queue"
             label="Apply to waiting runs too"
-            hint="By default, a new run replaces those that still wait to start, unless you set a window."
+            hint="By default, the rule also skips runs that wait for a worker or for the previous run."
           />
         </Row>
       )}

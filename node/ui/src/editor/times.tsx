@@ -146,7 +146,7 @@ function Exclusion({ at }: { at: string }) {
       {kind === "calendar" && <CalendarPicker at={`${at}/calendar`} label="Calendar" />}
       {kind === "dates" && <Words at={`${at}/dates`} label="Dates" placeholder="2027-12-25, …" required />}
       {kind === "cron" && <Text at={`${at}/cron`} label="Excluded times" mono required />}
-      <ZonePicker at={`${at}/time_zone`} placeholder={kind === "cron" ? "UTC" : "same as the schedule"} />
+      <ZonePicker at={`${at}/time_zone`} placeholder="same as the schedule" />
       {kind === "cron" && <Choice at={`${at}/day_match`} label="Day of month and of week" options={DAY_MATCHES} />}
     </div>
   );

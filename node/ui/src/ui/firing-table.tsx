@@ -21,8 +21,8 @@ export const SKIP_REASONS: Record<string, string> = {
   coalesced: "Only the latest missed run was caught up",
   limit: "More than 1,000 runs were missed",
   superseded: "A user skipped ahead",
-  backlog: "Too many runs were waiting for an unresponsive host",
-  no_worker: "No worker was in service",
+  backlog: "Its host did not respond, or its queue was at a limit",
+  no_worker: "No worker took the run",
   frozen: "A freeze held the schedule",
   namespace_limit: "The namespace had reached its quota of firings",
 };

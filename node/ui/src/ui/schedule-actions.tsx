@@ -189,12 +189,18 @@ function Rename({ schedule, onClose }: ActionProps) {
 }
 
 const PAUSES = { open: "Until resumed", "1h": "1 h", "24h": "24 h", "168h": "7 d", at: "Until …" };
-const FOR_WAITING = { run: "Let them run", hold: "Hold until resumed", cancel: "Cancel them" };
+const FOR_WAITING = {
+  auto: "Skip recurring runs, hold the rest",
+  hold: "Hold until resumed",
+  run: "Let them run",
+  cancel: "Cancel them",
+};
 
 type PauseDraft = Api["PauseRequest"] & { length: string };
-export const FIRST_PAUSE: PauseDraft = { length: "open", waiting: "run" };
+export const FIRST_PAUSE: PauseDraft = { length: "open", waiting: "auto" };
 
-export function pauseRequest({ length, until, ...rest }: PauseDraft): Api["PauseRequest"] {
+export function pauseRequest({ length, until, waiting, ...others }: PauseDraft): Api["PauseRequest"] {
+  const rest = waiting === "auto" ? others : { ...others, waiting };
   if (length === "open") return rest;
   const hours = Number.parseInt(length, 10);
   return { ...rest, until: length === "at" ? until : new Date(Date.now() + hours * 3_600_000).toISOString() };
@@ -233,8 +239,8 @@ function Pause({ schedule, onClose }: ActionProps) {
       onClose={onClose}
     >
       <p class="muted">
-        Recurring runs that are due during the pause are skipped, unless all missed runs are caught up. Active runs
-        continue.
+        Recurring runs that are due during the pause are skipped, unless all missed runs are caught up. Running attempts
+        finish, and their retries wait.
       </p>
       <PauseFields schedules={[schedule]} />
     </FormDialog>

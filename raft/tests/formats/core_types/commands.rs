@@ -73,7 +73,7 @@ fn work() -> LeaseOps {
         }],
         begins: vec![BeginAttempts {
             holder: Holder::Node(NodeId(2)),
-            items: vec![BeginAttempt { firing, attempt, ttl }],
+            items: vec![BeginAttempt { firing, attempt, ttl, revision: Default::default() }],
         }],
         timers: Since::default(),
     }
@@ -127,6 +127,7 @@ pub(crate) fn commands() -> Vec<Command> {
         }),
         Operation::Tick(Tick {
             failover_grace: Since(None),
+            open_periods: Since::default(),
             rules_at: LogIndex(3),
             on_time: vec![OnTime {
                 uid: ScheduleUid(UID),

@@ -133,6 +133,7 @@ pub(crate) fn rows() -> Vec<EventRow> {
             attempt: AttemptNumber(3),
             report: report(),
             correction: Since::default(),
+            is_decisive: Since::default(),
         },
         Event::WorkerAssigned { firing: firing(), worker: "host/1".into() },
         Event::TokenCreated {

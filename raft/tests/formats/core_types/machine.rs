@@ -47,7 +47,12 @@ pub(crate) fn machine(version: FormatVersion) -> Machine {
     });
     let create = PutSchedule { condition: Precondition::None, rules_at: LogIndex(0), ..put(None, None) };
     let failed = FiringId { uid: ScheduleUid(UID), scheduled_at: at(10), run: RerunNumber(0) };
-    let item = BeginAttempt { firing: failed, attempt: AttemptNumber(1), ttl: Span::from_secs(60) };
+    let item = BeginAttempt {
+        firing: failed,
+        attempt: AttemptNumber(1),
+        ttl: Span::from_secs(60),
+        revision: Default::default(),
+    };
     let refused = AttemptReport { result: AttemptResult::Failed, ..report() };
     let bodies = [
         put_calendar,

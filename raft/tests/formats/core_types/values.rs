@@ -65,6 +65,7 @@ pub(super) fn calendar() -> Arc<Calendar> {
         time_zone: Some("Europe/Berlin".into()),
         dates: vec![20_812],
         spans: vec![(at(0), at(30))],
+        fallback_zone: Default::default(),
     })
 }
 
@@ -207,6 +208,7 @@ pub(super) fn lease() -> Lease {
         until: at(100),
         fencing_token: FencingToken::of(LogIndex(7), 1),
         last_success: Default::default(),
+        revision: Default::default(),
     }
 }
 

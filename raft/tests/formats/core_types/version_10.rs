@@ -171,7 +171,7 @@ pub(super) fn upgrade(mut machine: Machine) -> Machine {
 fn throttle_host(machine: &mut Machine) {
     let firing = trigger(machine, ScheduleName::parse("once/hook").unwrap(), 71);
     let attempt = AttemptNumber(1);
-    let begin = BeginAttempt { firing, attempt, ttl: Span::from_secs(40) };
+    let begin = BeginAttempt { firing, attempt, ttl: Span::from_secs(40), revision: Default::default() };
     apply(machine, 71, Operation::LeaseOps(LeaseOps::begin(Holder::Node(NodeId(1)), vec![begin])));
     let report = AttemptReport {
         result: AttemptResult::Retry { not_before: Some(at(90)) },

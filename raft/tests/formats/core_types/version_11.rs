@@ -83,7 +83,7 @@ pub(super) fn upgrade(mut machine: Machine) -> Machine {
     apply(&mut machine, 100, strict_queue());
     let (firing, attempt) =
         (trigger(&mut machine, ScheduleName::parse("once/hook").unwrap(), 100), AttemptNumber(1));
-    let begin = BeginAttempt { firing, attempt, ttl: Span::from_secs(40) };
+    let begin = BeginAttempt { firing, attempt, ttl: Span::from_secs(40), revision: Default::default() };
     apply(&mut machine, 100, Operation::LeaseOps(LeaseOps::begin(Holder::Node(NodeId(1)), vec![begin])));
     let refused = AttemptReport { result: AttemptResult::Failed, ..report() };
     apply(

@@ -1,29 +1,49 @@
 //! Commands and events with everything that format version 12 adds.
 
 use campanile_core::machine::Machine;
-use campanile_core::machine::command::{BeginAttempt, Command, LeaseOps, Operation, Rerun};
-use campanile_core::model::attempt::Holder;
+use campanile_core::machine::command::{
+    BeginAttempt, Command, LeaseOps, OpenPeriod, Operation, PauseSchedule, Rerun, Tick, WaitingFirings,
+};
+use campanile_core::model::attempt::{Holder, Lease};
 use campanile_core::model::definition::{Overlap, ScheduleName};
-use campanile_core::model::event::{Event, EventRow};
-use campanile_core::model::firing::FiringKind;
+use campanile_core::model::event::{AfterAttempt, Event, EventRow, SkipReason};
+use campanile_core::model::firing::{FiringKind, FiringResult};
 use campanile_core::plan::{FiringOverrides, Planner, PlannerOptions, WriteTarget};
-use campanile_core::primitives::format::{FormatVersion, Since};
+use campanile_core::primitives::format::{FormatVersion, Needs, Since};
 use campanile_core::primitives::id::{AttemptNumber, Epoch, NodeId, Revision};
 use campanile_core::primitives::time::Span;
+use campanile_core::recurrence::calendar::Calendar;
+use campanile_core::recurrence::period::Period;
 
-use super::values::{at, firing, plain};
+use super::values::{at, firing, lease, plain, report};
 use super::version_10::apply;
 
 pub(super) fn commands() -> Vec<Command> {
-    let rerun = super::commands::commands().into_iter().find_map(|command| match command.body {
+    let extended = super::commands::commands().into_iter().filter_map(|command| match command.body {
         Operation::Rerun(rerun) => Some(Operation::Rerun(Rerun { follows_item: Since(true), ..rerun })),
+        Operation::PauseSchedule(pause) => {
+            Some(Operation::PauseSchedule(PauseSchedule { waiting: Since(WaitingFirings::AUTO), ..pause }))
+        }
         _ => None,
     });
-    vec![Command { at: at(70), epoch: Epoch(1), body: rerun.unwrap() }]
+    let (revision, period) = (Revision(2), Period { from: at(80), until: at(90) });
+    let tick = Tick {
+        open_periods: Since(vec![OpenPeriod { uid: firing().uid, revision, period }]),
+        ..Tick::default()
+    };
+    let begin = BeginAttempt {
+        firing: firing(),
+        attempt: AttemptNumber(1),
+        ttl: Span::from_secs(40),
+        revision: Since(Some(revision)),
+    };
+    let new =
+        [Operation::Tick(tick), Operation::LeaseOps(LeaseOps::begin(Holder::Node(NodeId(1)), vec![begin]))];
+    extended.chain(new).map(|body| Command { at: at(70), epoch: Epoch(1), body }).collect()
 }
 
 pub(super) fn rows() -> Vec<EventRow> {
-    let event = Event::Fired {
+    let fired = Event::Fired {
         firing: firing(),
         revision: Revision(1),
         kind: FiringKind::FollowUp(firing()),
@@ -31,7 +51,26 @@ pub(super) fn rows() -> Vec<EventRow> {
         timer: Since(None),
         follows_item: Since(true),
     };
-    vec![EventRow { at: at(70), event }]
+    let skipped =
+        AfterAttempt::End { state: FiringResult::Skipped(SkipReason::NoWorker, Needs), lateness: Span::ZERO };
+    let calendar = Calendar { fallback_zone: Since(Some("Europe/Berlin".into())), ..Calendar::default() };
+    let events = [
+        fired,
+        Event::AttemptStarted {
+            firing: firing(),
+            lease: Lease { revision: Since(Some(Revision(2))), ..lease() },
+        },
+        Event::AttemptEnded { firing: firing(), attempt: AttemptNumber(0), report: None, outcome: skipped },
+        Event::ReportedLate {
+            firing: firing(),
+            attempt: AttemptNumber(1),
+            report: report(),
+            correction: Since(None),
+            is_decisive: Since(true),
+        },
+        Event::CalendarPut { name: "off".into(), calendar: calendar.into(), by: "ann".into() },
+    ];
+    events.map(|event| EventRow { at: at(70), event }).into()
 }
 
 /// Adds a run that holds its job, and one that waits for it, starting with a machine of version 11.
@@ -47,7 +86,12 @@ pub(super) fn upgrade(mut machine: Machine) -> Machine {
     }
     let first =
         machine.live_firings().find(|it| it.claim.0.is_some() && it.id.scheduled_at == at(110)).unwrap().id;
-    let begin = BeginAttempt { firing: first, attempt: AttemptNumber(1), ttl: Span::from_secs(40) };
+    let begin = BeginAttempt {
+        firing: first,
+        attempt: AttemptNumber(1),
+        ttl: Span::from_secs(40),
+        revision: Default::default(),
+    };
     apply(&mut machine, 111, Operation::LeaseOps(LeaseOps::begin(Holder::Node(NodeId(1)), vec![begin])));
     assert!(
         machine.firing(first).is_some_and(|it| it.lease().is_some()) && machine.due().blocked_count() > 0

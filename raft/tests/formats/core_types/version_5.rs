@@ -166,8 +166,13 @@ pub(super) fn rows() -> Vec<EventRow> {
     let changed =
         Event::TimersChanged { uid: ScheduleUid(1), set, cancelled, by: "ann".into(), needs: Needs };
     let correction = Since(Some(Correction { from: FiringResult::Unknown, to: FiringResult::Succeeded }));
-    let late =
-        Event::ReportedLate { firing: firing(), attempt: AttemptNumber(1), report: report(), correction };
+    let late = Event::ReportedLate {
+        firing: firing(),
+        attempt: AttemptNumber(1),
+        report: report(),
+        correction,
+        is_decisive: Since::default(),
+    };
     [fired, changed, late]
         .into_iter()
         .chain(super::teams::events())

@@ -258,7 +258,15 @@ fn item(firing: &Firing) -> (BeginAttempt, bool) {
     let attempt = AttemptNumber(firing.attempt.0 + 1);
     let may_be_long = firing.definition.policy.overlap == Overlap::Skip;
     assert!(matches!(firing.definition.target, Target::Webhook(_)));
-    (BeginAttempt { firing: firing.id, attempt, ttl: Span::from_secs(7_200) }, may_be_long)
+    (
+        BeginAttempt {
+            firing: firing.id,
+            attempt,
+            ttl: Span::from_secs(7_200),
+            revision: Default::default(),
+        },
+        may_be_long,
+    )
 }
 
 fn before_everything(created_at: Timestamp) -> BackfillPlan {

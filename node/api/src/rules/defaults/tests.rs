@@ -63,12 +63,12 @@ command  | {"retry": {"max_attempts": 1}}             | auto latest unlimited in
 command  | {"retry_on": [1]}                          | auto latest unlimited in_queue at_least_once 20 until_next -
 command  | {"delivery": "at_most_once"}               | auto latest unlimited in_queue at_most_once 20 until_next -
 command  | {"catch_up": {"mode": "all"}}              | auto all unlimited in_queue at_most_once 20 - auto
-command  | {"catch_up": {"window": "1h"}}             | auto all 1h - at_most_once 20 - auto
+command  | {"catch_up": {"window": "1h"}}             | auto all 1h in_queue at_most_once 20 - auto
 command  | {"automatic_backfill": true}               | auto all unlimited - at_most_once 20 - auto
 command  | {"overlap": "queue_all"}                   | queue_all latest unlimited - at_most_once 20 - auto
 command  | {"max_firings": 3}                         | auto latest unlimited - at_most_once 20 until_next auto
 function | {"specs": [{"fixed_delay": "1m"}]}         | auto - - - at_least_once 5 - auto
-command  | {"target": {"command": {"deliver": "every_worker"}}} | allow latest unlimited in_queue at_most_once 20 until_next auto
+command  | {"target": {"command": {"deliver": "every_worker"}}} | auto latest unlimited in_queue at_most_once 20 until_next auto
 "#;
 
 fn combinations() -> impl Iterator<Item = (Value, &'static str)> {
@@ -101,7 +101,7 @@ fn a_response_that_is_written_back_or_patched_changes_nothing() {
 #[test]
 fn a_schedule_with_the_defaults_of_an_earlier_release_keeps_them_until_they_are_reset() {
     let policies = json!({
-        "overlap": "allow", "catch_up": {"window": "1m"}, "retry": {"max_attempts": 5},
+        "overlap": "allow", "catch_up": {"window": "1m", "in_queue": false}, "retry": {"max_attempts": 5},
         "target": {"webhook": {"timeout": "30s"}},
     });
     let old = stored(&job("webhook", &policies));

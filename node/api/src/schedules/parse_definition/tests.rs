@@ -338,10 +338,6 @@ fn errors_in_targets_and_actions_are_reported_with_their_pointer() {
             json!({"target": {"queue": {"name": "b", "worker_labels": {"a b": ""}}}}),
             "/target/queue/worker_labels",
         ),
-        (
-            json!({"target": {"queue": {"name": "b", "deliver": "every_worker"}}, "overlap": "replace"}),
-            "/overlap",
-        ),
         (json!({"on_failure": {"queue": {"name": "b", "deliver": "every_worker"}}}), "/on_failure"),
         (
             json!({"target": {"queue": {"name": "b", "concurrency_key": "x"}}, "concurrency_key": "y"}),

@@ -84,6 +84,6 @@ fn commands_for(firing: &Firing) -> Vec<String> {
         true => format!("logs {id}"),
         false => format!("firing get {id}"),
     };
-    let has_failed = matches!(state.as_str(), "failed" | "timed_out") && !firing.is_unreported();
+    let has_failed = matches!(state.as_str(), "failed" | "timed_out" | "skipped") && !firing.is_unreported();
     [look].into_iter().chain(has_failed.then(|| format!("firing rerun {id}"))).collect()
 }

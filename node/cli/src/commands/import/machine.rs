@@ -156,6 +156,9 @@ fn convert(
         let file = files::below(root, &remark.path).display().to_string();
         super::print_remark(io, &file, remark.severity, &remark.detail, remark.hint);
     }
+    if imports.iter().any(|(_, import)| !import.schedules.is_empty()) {
+        super::print_difference(io, super::UNLIKE_CRON);
+    }
     imports
 }
 

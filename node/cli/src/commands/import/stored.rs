@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use campanile_api::apply::ApplyResponse;
 use campanile_api::diff::FieldChange;
+use campanile_api::spec::Spec;
 use campanile_client::{ApiRequest, Client, Error};
 use serde_json::{Value, json};
 
@@ -13,7 +14,7 @@ use super::source;
 use crate::commands::changes::describe;
 use crate::commands::schedule::apply::apply_all;
 use crate::connection::response::{Summary, Target, read_as};
-use crate::importers::SOURCE_LABEL;
+use crate::importers::{Import, SOURCE_LABEL};
 use crate::input::manifest::ScheduleManifest;
 use crate::terminal::error::{CliError, ExitStatus};
 use crate::terminal::format::escape_control;
@@ -78,6 +79,33 @@ pub(super) fn keep_sources(documents: &mut [ScheduleManifest], stored: &[Value])
             by_name.get(&(Some(name.namespace()), Some(name.name()))).filter(|old| is_same_job(old, body));
         if let Some(label) = old.and_then(|old| old["labels"].get(SOURCE_LABEL)) {
             body["labels"][SOURCE_LABEL] = label.clone();
+        }
+    }
+}
+
+/// Lets the lines that name no time zone keep the one that they have, also if another machine imports them.
+pub(super) fn keep_zones(
+    import: &mut Import,
+    documents: &[ScheduleManifest],
+    stored: &[Value],
+    io: &mut Io<'_>,
+) {
+    let full_name = |it: &Value| Some(format!("{}/{}", it["namespace"].as_str()?, it["name"].as_str()?));
+    let zones: BTreeMap<_, _> = stored
+        .iter()
+        .filter_map(|it| Some((full_name(it)?, it["specs"][0]["time_zone"].as_str()?)))
+        .collect();
+    for (found, document) in import.schedules.iter_mut().zip(documents) {
+        let zone =
+            zones.get(&present_name(document)).filter(|_| import.in_machine_zone.contains(&found.line));
+        if let (Some(zone), [Spec::Cron(cron)]) = (zone, &mut found.draft.definition.specs[..])
+            && cron.time_zone.as_deref() != Some(zone)
+        {
+            cron.time_zone = Some((*zone).to_owned());
+            io.message(&escape_control(&format!(
+                "{}: keeps its time zone {zone}; --tz changes it",
+                document.name
+            )));
         }
     }
 }

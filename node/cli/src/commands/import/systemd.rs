@@ -61,8 +61,14 @@ pub(super) async fn run(
     units.instances.clone_from(&args.instance);
     let import = systemd::convert(&units, &super::options(shared, &args.queue, None, io));
     let next_step = if units.owner.is_some() { next_step_of_user } else { next_step };
-    super::print_or_apply(connection, &args.from, (&Format { item: "timer", next_step }, None), import, io)
-        .await
+    super::print_or_apply(
+        connection,
+        &args.from,
+        (&Format { item: "timer", defaults: super::UNLIKE_SYSTEMD, next_step }, None),
+        import,
+        io,
+    )
+    .await
 }
 
 /// Returns how to move the jobs of the system.

@@ -106,6 +106,12 @@ impl<'a> Entry<'a> {
                 hint: "leave it to anacron, or write it as a crontab line such as `@daily COMMAND`",
             });
         }
+        if text.split(is_blank).find(|word| !word.is_empty()) == Some("export") {
+            return Err(ParseError {
+                detail: "is an `export` of a shell, which cron does not know".to_owned(),
+                hint: "write NAME=value without `export`",
+            });
+        }
         let quiet = words.skip_dash();
         let expected = match shape {
             FieldCount::None => 0,

@@ -112,7 +112,13 @@ impl ExplainContext<'_> {
             || "as far back as the ledger reaches".to_owned(),
             |at| format!("since {}", format_time(at)),
         );
-        let is = if self.at > self.now { "is" } else { "was" };
+        let is = match self.record.firings.first() {
+            Some(firing) if in_force.since > Some(firing.decided.at.0) => {
+                "applies to it, because an edit came before its start. It is"
+            }
+            _ if self.at > self.now => "is",
+            _ => "was",
+        };
         Some(format!(
             "Revision {} {is} in force, {since}{}: {}.",
             in_force.revision,
@@ -326,6 +332,7 @@ fn result(context: &ExplainContext<'_>, firing: &Firing) -> String {
         let due = format!("{name} was due at {}", format_time(context.at));
         return match &*firing.state {
             "queued" | "waiting" | "running" => format!("{due} and has not started: {}.", waits_for(context)),
+            "skipped" => format!("{due} and was skipped: {}.", why_never_started(context, firing)),
             _ => {
                 let held = match context.missed_because.as_deref() {
                     Some("frozen") => "a freeze held it, and ",
@@ -376,6 +383,48 @@ fn result(context: &ExplainContext<'_>, firing: &Firing) -> String {
             waits_for(context)
         ),
     }
+}
+
+/// Returns what a run had waited for until it was skipped.
+fn why_never_started(context: &ExplainContext<'_>, firing: &Firing) -> String {
+    let target = context.definition().map(|definition| &definition.target);
+    let has_key = context.definition().is_some_and(|definition| definition.concurrency_key.is_some());
+    let cause = match context.missed_because.as_deref().or(firing.reason.as_deref()).unwrap_or_default() {
+        "paused_gap" => return "the schedule was paused before it could start".into(),
+        "frozen" => "a freeze held it".into(),
+        "queue_paused" => "its queue was paused".into(),
+        "overlap" if has_key => {
+            "the previous run, or another job of its concurrency key, had not ended".into()
+        }
+        "overlap" => "the previous run had not ended".into(),
+        "no_worker" => match (&firing.worker, target.and_then(Target::queue)) {
+            (Some(worker), _) => format!("worker {worker} did not take it"),
+            (None, Some(queue)) => format!("no worker took it from queue {queue:?}"),
+            (None, None) => "no worker took it".into(),
+        },
+        "backlog" => match target.and_then(Target::limiting_queue) {
+            Some(queue) => format!("the limits of queue {queue:?} held it"),
+            None => "no node was able to send it".into(),
+        },
+        _ => match context
+            .record
+            .outage_in_wait
+            .or(context.record.outage)
+            .map(|outage| (format_time(outage.from), format_time(outage.to)))
+        {
+            Some((from, to)) if context.exclusion.is_none() => {
+                format!("there was no working leader from {from} to {to}")
+            }
+            _ if context.exclusion.is_some() => "it was late, and could not start inside an exclusion".into(),
+            _ => "the cluster was not able to start it".into(),
+        },
+    };
+    let end = match context.definition().map(Definition::catch_up).map(|rule| (rule.mode, rule.window)) {
+        Some((CatchUpMode::Latest, None)) => "a newer run replaced it",
+        Some((CatchUpMode::Latest, Some(_))) => "a newer run replaced it, or its catch-up window ended",
+        _ => "it became too late for its catch_up rule",
+    };
+    format!("{cause}, and {end}")
 }
 
 /// Returns what the run waits for.

@@ -67,8 +67,6 @@ impl Service {
                     preview.warnings.extend(of_workers);
                 }
                 preview.unlisted = unlisted(&machine, &params, &namespaces);
-                // It compares the target with those of earlier revisions, including their credentials.
-                preview.warnings.retain(|warning| !is_reader || warning.code != "old_target");
                 preview
             }))
         });

@@ -231,7 +231,10 @@ impl Leases {
         let why = match state {
             FiringResult::Cancelled => "the firing was cancelled",
             FiringResult::TimedOut => "the firing has reached its deadline",
-            FiringResult::Succeeded | FiringResult::Failed | FiringResult::Unknown => "the firing has ended",
+            FiringResult::Succeeded
+            | FiringResult::Failed
+            | FiringResult::Unknown
+            | FiringResult::Skipped(..) => "the firing has ended",
         };
         Ok(Problem::new(Code::LeaseLost, format!("{why}; the work must stop")))
     }

@@ -16,7 +16,7 @@ type Action = "Run now" | "Pause" | "Resume" | "Delete";
 const DONE: Record<Action, string> = { "Run now": "Started", Pause: "Paused", Resume: "Resumed", Delete: "Deleted" };
 const TEXTS: Record<Action, string> = {
   "Run now": "Each schedule runs once, in addition to its scheduled times.",
-  Pause: "Runs that are due during the pause are skipped. Active runs continue.",
+  Pause: "Runs that are due during the pause are skipped. Running attempts finish, and their retries wait.",
   Resume: "Each schedule continues with its next scheduled time.",
   Delete: "Timers and firings that have not started are cancelled, and dead letters are discarded. Schedules that run after these do not start without them. The history stays in the ledger.",
 };

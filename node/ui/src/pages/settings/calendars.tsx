@@ -63,8 +63,8 @@ type Draft = Partial<Api["CalendarRequest"]> & { name: string; etag?: string | n
 
 async function loadDraft(name: string): Promise<Draft> {
   const [calendar, headers] = await requestWithHeaders<Api["Calendar"]>("GET", `/v1/calendars/${name}`);
-  const { description, time_zone, dates, spans } = calendar;
-  return { name, description, time_zone, dates, spans, etag: headers.get("ETag") };
+  const { description, time_zone, fallback_zone, dates, spans } = calendar;
+  return { name, description, time_zone, fallback_zone, dates, spans, etag: headers.get("ETag") };
 }
 
 function CalendarDialog({ item, onSaved, onClose }: EditProps<Summary>) {
