@@ -305,7 +305,7 @@ test("missed runs are chosen and reset, and an edit keeps exit codes and events"
     const last = await edit(() => field(page, "Command line").fill("df"));
     assert.deepEqual(
       [last.catch_up, last.target.command.success_codes, last.notify.on],
-      [{ mode: "latest", window: "1m" }, [1, 24], ["failed", "output"]],
+      [{ mode: "latest", window: "1m", in_queue: false }, [1, 24], ["failed", "output"]],
     );
 
     await page.goto("/#/settings/recipients");

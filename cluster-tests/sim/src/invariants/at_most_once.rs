@@ -1,5 +1,6 @@
 //! At-most-once delivery, if the schedule asks for it: a firing is sent once, and ends as unknown if the response is
-//! lost. It is sent again only if the first request certainly never left the node.
+//! lost. It is sent again only if the first request certainly never left the node. An edit can change a firing that
+//! waits, so the definition of each attempt counts.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,10 +12,10 @@ use campanile_core::model::firing::FiringId;
 use super::{Findings, Invariant};
 use crate::history::{CommittedEntry, FinalState};
 
-/// The at-most-once firings, and the attempts that reported that nothing was sent.
+/// The at-most-once attempts, and those that reported that nothing was sent.
 #[derive(Debug, Default)]
 pub(super) struct AtMostOnce {
-    once: BTreeSet<FiringId>,
+    once: BTreeSet<(FiringId, u32)>,
     not_sent: BTreeSet<(FiringId, u32)>,
 }
 
@@ -26,14 +27,15 @@ impl Invariant for AtMostOnce {
     fn step(&mut self, step: &CommittedEntry<'_>, found: &mut Findings) {
         for row in step.rows {
             match &row.event {
-                Event::Fired { firing, .. } => {
-                    // A firing that ended in its first entry is never sent.
+                Event::AttemptStarted { firing, lease } => {
                     let policy = step.after.firing(*firing).map(|firing| firing.definition.policy.clone());
                     if policy.is_some_and(|policy| policy.delivery == Delivery::AtMostOnce) {
-                        self.once.insert(*firing);
+                        self.once.insert((*firing, lease.attempt.0));
                     }
                 }
-                Event::AttemptEnded { firing, attempt, report, outcome } if self.once.contains(firing) => {
+                Event::AttemptEnded { firing, attempt, report, outcome }
+                    if self.once.contains(&(*firing, attempt.0)) =>
+                {
                     let result = report.as_ref().map(|report| report.result);
                     if result == Some(AttemptResult::NotSent) {
                         self.not_sent.insert((*firing, attempt.0));
@@ -50,7 +52,7 @@ impl Invariant for AtMostOnce {
 
     fn end(&mut self, end: &FinalState<'_>, found: &mut Findings) {
         let mut sent: BTreeMap<FiringId, u32> = BTreeMap::new();
-        for send in end.history.sends.iter().filter(|send| self.once.contains(&send.firing)) {
+        for send in end.history.sends.iter().filter(|send| self.once.contains(&(send.firing, send.attempt))) {
             if !self.not_sent.contains(&(send.firing, send.attempt)) {
                 *sent.entry(send.firing).or_default() += 1;
             } else if send.arrived.is_some() {

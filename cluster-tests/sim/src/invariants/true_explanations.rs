@@ -1,12 +1,13 @@
 //! `explain` names what a run of a [plain job](crate::workload::plain) has really waited for.
 //!
-//! A run can wait for several things. One that is named must have held it at the end, or for a good part of the time. A worker
-//! or a node is to blame only if nothing else has held the run for nearly all of it.
+//! A run can wait for several things. One that is named must have held it at the end, for a good part of the time, or be a
+//! freeze that has held it at all. A worker or a node is to blame only if nothing else has held the run nearly always.
 
 use std::collections::BTreeMap;
 
 use campanile_api::explain::Explanation;
 use campanile_core::machine::Machine;
+use campanile_core::machine::command::Operation;
 use campanile_core::model::event::{Event, EventRow};
 use campanile_core::model::firing::{Firing, FiringId};
 use campanile_core::model::maintenance::MaintenanceKind;
@@ -18,6 +19,8 @@ use crate::history::{CommittedEntry, FinalState};
 
 /// Shorter waits are not compared.
 const LONG_WAIT: Span = Span::from_secs(3);
+/// Longer than a freeze of the workload lasts, with its replacements.
+const LONGEST_FREEZE: Span = Span::from_secs(60);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Cause {
@@ -73,6 +76,8 @@ pub fn long_waits(machine: &Machine, rows: &[(u64, EventRow)]) -> Vec<(FiringId,
 pub(super) struct TrueExplanations {
     waiting: BTreeMap<FiringId, Wait>,
     ended: BTreeMap<FiringId, Wait>,
+    /// When an active freeze was replaced. It keeps its start, so it counts from then also for the jobs that it selects only now.
+    replaced_at: Vec<Timestamp>,
 }
 
 #[derive(Debug, Default)]
@@ -83,6 +88,8 @@ struct Wait {
     parts: BTreeMap<Cause, u64>,
     /// By how many milliseconds its decision was late. A skip counts that time too.
     before: u64,
+    /// The longest stall or change of the leader, in milliseconds. The ledger records only some of those as an outage.
+    stall: u64,
     /// What has held it last.
     last: Vec<Cause>,
 }
@@ -91,6 +98,8 @@ impl Wait {
     fn is_explained_by(&self, cause: Cause) -> bool {
         match cause {
             Cause::Outage | Cause::Freeze if 3 * self.before >= self.total => true,
+            Cause::Outage if 4 * self.stall >= self.total => true,
+            Cause::Freeze if self.parts.contains_key(&cause) => true,
             Cause::NoTaker => self.parts.values().all(|part| 10 * part < 9 * self.total),
             _ => {
                 self.last.contains(&cause)
@@ -122,7 +131,13 @@ impl Invariant for TrueExplanations {
 
     fn step(&mut self, step: &CommittedEntry<'_>, _: &mut Findings) {
         let (since, now) = (step.before.clock(), step.after.clock());
+        let stall = match &step.command.body {
+            Operation::Tick(tick) => tick.stalled_for.0,
+            Operation::LeaderEpoch(new) => now.since(new.leaderless_since.unwrap_or(since).min(since)),
+            _ => Span::ZERO,
+        };
         for (id, wait) in &mut self.waiting {
+            wait.stall = wait.stall.max(stall.as_millis());
             wait.total += now.since(since).as_millis();
             wait.last = causes(step.before, *id, since);
             wait.last
@@ -132,10 +147,18 @@ impl Invariant for TrueExplanations {
         }
         for row in step.rows {
             match &row.event {
+                Event::MaintenancePut { window, .. }
+                    if window.kind == MaintenanceKind::Freeze && window.from < now =>
+                {
+                    self.replaced_at.push(now);
+                }
                 Event::Outage { from, to } => {
                     for (id, wait) in &mut self.waiting {
                         let longest = wait.parts.entry(Cause::Outage).or_default();
-                        *longest = to.since(id.scheduled_at.max(*from)).as_millis().max(*longest);
+                        *longest = to
+                            .since((id.scheduled_at + Span::from_millis(wait.before)).max(*from))
+                            .as_millis()
+                            .max(*longest);
                     }
                 }
                 Event::Fired { firing, kind, .. }
@@ -162,7 +185,13 @@ impl Invariant for TrueExplanations {
     fn end(&mut self, end: &FinalState<'_>, found: &mut Findings) {
         for (id, explanation) in &end.history.explanations {
             let Some((wait, cause)) = self.ended.get(id).zip(Cause::named_in(explanation)) else { continue };
-            if !wait.is_explained_by(cause) {
+            let is_near = |at: &Timestamp| {
+                (id.scheduled_at
+                    ..=id.scheduled_at + Span::from_millis(wait.before + wait.total) + LONGEST_FREEZE)
+                    .contains(at)
+            };
+            let is_in_replaced_freeze = cause == Cause::Freeze && self.replaced_at.iter().any(is_near);
+            if !wait.is_explained_by(cause) && !is_in_replaced_freeze {
                 found.add(self.name(), || {
                     format!("{id:?} had {wait:?}, and not {cause:?}: {}", explanation.text)
                 });

@@ -4,7 +4,7 @@
 //! Each query is an index lookup, a binary search or a scan with a limit, so its cost does not grow with the ledger. This
 //! module only collects facts; `reports::explain` interprets them.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 
@@ -487,11 +487,13 @@ impl HistoryReader<'_> {
         if started.since(firing.decided.at.0) < NOTABLE_DELAY {
             return Ok(None);
         }
-        let mut earlier = BTreeSet::new();
+        // The rows of its wait are enough, so this also works if retention has dropped the start of a long run.
+        let mut earlier: BTreeMap<FiringId, Vec<CoreRow>> = BTreeMap::new();
         let window = Window { after: None, before: Some(firing.scheduled_at.0.as_millis()) };
-        self.scan(uid, window, Order::Descending, |_, entry| {
+        self.scan(uid, window, Order::Descending, |reader, entry| {
             if entry.key.run != index_keys::SKIPS && entry.key.position.index > firing.decided.index {
-                earlier.insert(index_keys::firing_of(entry.key));
+                let row = reader.store.row_of(entry)?.filter(|row| row.at <= started);
+                earlier.entry(index_keys::firing_of(entry.key)).or_default().extend(row);
             }
             Ok(if earlier.len() == MAX_READ_ROWS {
                 ControlFlow::Break(())
@@ -501,14 +503,20 @@ impl HistoryReader<'_> {
         })?;
         let (decided, is_long_line) = (firing.decided.at.0, earlier.len() == MAX_READ_ROWS);
         let (mut busy, mut last) = (0, None);
-        for id in earlier {
-            let Some(other) = self.firing(id)?.filter(|other| other.worker == firing.worker) else {
+        for (id, rows) in earlier {
+            if firing.worker.is_some() && self.firing(id)?.is_none_or(|other| other.worker != firing.worker) {
                 continue;
-            };
-            for attempt in &other.attempts {
-                let Some(Rfc3339(end)) = attempt.settled_at.filter(|end| end.0 <= started) else { continue };
-                busy += end.since(attempt.started_at.0.max(decided)).as_millis();
-                last = last.max(Some((end, id)));
+            }
+            let mut since = Some(decided);
+            for row in rows.iter().rev() {
+                match row.event {
+                    Event::AttemptStarted { .. } => since = Some(row.at),
+                    Event::AttemptEnded { attempt, .. } if attempt.0 > 0 => {
+                        busy += since.take().map_or(0, |since| row.at.since(since).as_millis());
+                        last = last.max(Some((row.at, id)));
+                    }
+                    _ => {}
+                }
             }
         }
         let is_cause = is_long_line || 2 * busy > started.since(decided).as_millis();
