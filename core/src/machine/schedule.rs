@@ -197,7 +197,8 @@ fn check_put(cx: &ApplyContext<'_>, command: &PutSchedule) -> Result<(), Rejecti
     let needs_line =
         target.is_for_every_worker() && !matches!(policy.overlap, Overlap::Allow | Overlap::Skip);
     if needs_line && !cx.has(Gate::MachinesWait) {
-        let why = "until all nodes are upgraded, deliver: every_worker needs the overlap allow or skip";
+        // The replies to released logs have this wording.
+        let why = format!("{} is not possible with deliver: every_worker", policy.overlap.as_str());
         return Err(Rejection::Invalid(why.into()));
     }
     let before = cx.state.named(&command.name).map(|schedule| &**schedule);

@@ -18,6 +18,7 @@ use crate::model::schedule::{Schedule, ScheduleState};
 use crate::primitives::format::{FormatVersion, Needs};
 use crate::primitives::time::Timestamp;
 use crate::query;
+use crate::recurrence::period::Period;
 use crate::state::MachineState;
 
 /// The maximum number of firings of a schedule that are searched for one that blocks another.
@@ -240,6 +241,11 @@ pub(crate) fn skip_reason(
     let is_most = |from: Timestamp, until: Timestamp| {
         2 * until.since(from.max(since)).as_millis() > now.since(since).as_millis()
     };
+    // If its decision was late too, an earlier outage has taken that time.
+    let is_long_outage = |outage: Period| match outage.until > run.decided.at {
+        true => is_most(outage.from.max(run.decided.at) - run.decided.at.since(since), outage.until),
+        false => is_most(outage.from, outage.until),
+    };
     let last_end =
         || state.schedule(run.id.uid)?.newest_outcomes().find(|past| past.attempts > 0)?.ended_at();
     let has_started = |id| state.firing(id).is_some_and(|other| other.counted_attempts() > 0);
@@ -247,7 +253,7 @@ pub(crate) fn skip_reason(
         Some(Hold::Freeze(_)) => SkipReason::Frozen(Needs),
         _ if state.freeze_of(run, since.halfway_to(now)).is_some() => SkipReason::Frozen(Needs),
         _ if run.excluded_until().is_some_and(|until| is_most(since, until)) => overtaken,
-        _ if state.current_leader().last_outage.0.is_some_and(|it| is_most(it.from, it.until)) => overtaken,
+        _ if state.current_leader().last_outage.0.is_some_and(is_long_outage) => overtaken,
         Some(Hold::Overlap(Some(other)) | Hold::Key(other)) if has_started(other) => SkipReason::Overlap,
         Some(Hold::Key(_)) => SkipReason::Overlap,
         _ if run.claim.0.is_some()
