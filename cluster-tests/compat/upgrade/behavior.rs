@@ -46,8 +46,8 @@ async fn check_reruns_and_pauses(cluster: &Cluster, stage: &str) {
             schedule.api.get(&format!("/v1/firings/{}", rerun["firing"].as_str().unwrap())).await.unwrap();
         assert_eq!([&rerun["payload"], &firing.body["payload"]], ["of the trigger"; 2]);
 
-        schedule.post(&schedule.path("/pause"), json!({})).await;
-        schedule.post(&schedule.path("/pause"), json!({ "until": tomorrow() })).await;
+        schedule.post(&schedule.path("/pause"), json!({ "waiting": "run" })).await;
+        schedule.post(&schedule.path("/pause"), json!({ "until": tomorrow(), "waiting": "run" })).await;
         schedule.assert_pause_has_end(cluster, false).await;
         let replaced = schedule.replace_pause().await;
         assert!(replaced.is_success(), "{}", replaced.body);
@@ -99,7 +99,10 @@ impl Schedule {
     }
 
     async fn replace_pause(&self) -> ApiResponse {
-        self.api.post(&self.path("/pause"), &json!({ "until": tomorrow(), "replace": true })).await.unwrap()
+        self.api
+            .post(&self.path("/pause"), &json!({ "until": tomorrow(), "replace": true, "waiting": "run" }))
+            .await
+            .unwrap()
     }
 
     async fn assert_pause_has_end(&self, cluster: &Cluster, has_end: bool) {

@@ -14,7 +14,8 @@ use tokio::task::{JoinHandle, spawn_blocking};
 const COMMANDS: [(&str, &str); 15] = [
     ("schedule create NAME --cron @yearly --queue QUEUE", "NAME"),
     ("schedule trigger NAME", "frg_"),
-    ("schedule pause NAME --note upgrade", "NAME"),
+    // The changelog of 0.6.0 asks for this flag if waiting work is to go on.
+    ("schedule pause NAME --waiting run --note upgrade", "NAME"),
     ("schedule get NAME", "upgrade"),
     ("schedule resume NAME", "NAME"),
     ("schedule next NAME", "-01-01"),

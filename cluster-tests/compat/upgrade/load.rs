@@ -185,7 +185,10 @@ impl Writer {
             let id = fired["id"].as_str().unwrap();
             let again = self.send(Method::POST, &format!("/v1/firings/{id}/rerun"), json!({})).await;
             written.firings.extend([id, again["id"].as_str().unwrap()].map(str::to_owned));
-            for pause in [json!({}), json!({ "until": crate::behavior::tomorrow() })] {
+            for pause in [
+                json!({ "waiting": "run" }),
+                json!({ "until": crate::behavior::tomorrow(), "waiting": "run" }),
+            ] {
                 self.send(Method::POST, &format!("{path}/pause"), pause).await;
             }
             let key = format!("round-{round}");
