@@ -48,9 +48,9 @@ fn overdue_runs(state: &MachineState, new: &Firing) -> Option<(Vec<Arc<Firing>>,
     (waited_until(state, new).since(since) > state.failover_grace()).then_some((waiting, since))
 }
 
-/// Returns since when no worker has taken a run of the schedule. That says nothing about one of its machines.
+/// Returns since when no worker has taken a scheduled run. That says nothing about a follow-up, or about one of the machines.
 fn missed_since(state: &MachineState, new: &Firing) -> Option<Timestamp> {
-    state.roster().missed_since(new.id.uid).filter(|_| new.worker.is_none())
+    state.roster().missed_since(new.id.uid).filter(|_| new.kind.is_scheduled() && new.worker.is_none())
 }
 
 /// Returns true if `new` makes a run unnecessary that has not started.
