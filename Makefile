@@ -13,7 +13,7 @@
 SHELL       := bash -euo pipefail
 MAKEFLAGS   += --no-print-directory
 .DEFAULT_GOAL := help
-.PHONY: help demo ui manual check fix test test-all sdks adapters spring compat dist test-deploy test-publishing test-keycloak screenshots bench bench-peers bench-spring growth sim determinism soak model random mutants newcomer operate fuzz-api crash-tests network-faults failover audit tools demo-setup test-setup
+.PHONY: help demo ui manual check fix test test-all sdks adapters spring compat dist test-deploy test-publishing test-keycloak screenshots bench bench-peers bench-report bench-spring growth sim determinism soak model random mutants newcomer operate fuzz-api crash-tests network-faults failover audit tools demo-setup test-setup
 .PHONY: check-macos test-gate test-nightly test-short test-failover test-dashboard test-dashboard-long test-new-seeds test-computing test-long test-slow
 .PHONY: test-smoke test-docs test-recipes test-real-clock test-waiting test-portable test-binaries program optimized
 # Prerequisites run in their order. Cargo uses all cores by itself.
@@ -279,6 +279,10 @@ growth: test-setup ui
 	@$(if $(BINARY),,$(CARGO) build --release --locked -p campanile --bin campanile)
 	CAMPANILE_BINARY=$(abspath $(or $(BINARY),target/release/campanile)) PYTHONPATH=deploy/tests \
 		python3 -B cluster-tests/growth/run.py $(DIMENSIONS)
+
+bench-report:
+	@for runs in 1000000 10000000; do echo "$$runs runs in a week"; \
+		$(CARGO) run --release --locked --quiet -p campanile-sim --bin report-speed $$runs; done
 
 SIM := -p campanile-sim --bin sim
 DETERMINISM := -p campanile-sim --test simulation same_seed -- --nocapture

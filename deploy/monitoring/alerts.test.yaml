@@ -143,6 +143,16 @@ tests:
         eval_time: 52h
         exp_samples: [{value: 1}]
 
+  - name: a cluster without a backup schedule causes one alert
+    interval: 1m
+    input_series:
+      - {series: 'campanile_ledger_bytes{instance="node1"}', values: 1000x20}
+      - {series: 'campanile_ledger_bytes{instance="node2"}', values: 1000x20}
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="CampanileBackupOld", alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{value: 1}]
+
   - name: one firing that starts late causes no alert
     interval: 1m
     input_series:

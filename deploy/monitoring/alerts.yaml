@@ -86,13 +86,15 @@ groups:
             `timers.max_namespace_size` on every node, if the nodes have the memory.
 
       - alert: CampanileBackupOld
-        expr: min(campanile_backup_age_seconds) > 26 * 3600
+        expr: >-
+          min(campanile_backup_age_seconds) > 26 * 3600
+          or (0 * count(campanile_ledger_bytes) unless count(campanile_backup_age_seconds))
         for: 10m
         labels: {severity: ticket}
         annotations:
-          summary: "The newest backup is {{ $value | humanizeDuration }} old."
+          summary: "{{ if $value }}The newest backup is {{ $value | humanizeDuration }} old.{{ else }}The cluster has no backup.{{ end }}"
           description: >-
-            No schedule with the target `backup` has succeeded for 26 hours. Its last firing has the reason.
+            No schedule with the target `backup` has succeeded for 26 hours. Create one, or read the reason in its last firing.
 
       - alert: CampanileHostDoesNotAnswer
         expr: max(campanile_circuits_open) > 0

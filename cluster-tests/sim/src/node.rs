@@ -363,6 +363,7 @@ impl SimNode {
             plan: plan::PlannerOptions { lacks_zone, ..plan::PlannerOptions::default() },
             retention: settings.retention,
             timer_limits: campanile_core::model::timer::TimerLimits::default(),
+            is_development: false,
             limits: DispatchLimits { in_flight: 256, per_host: 64 },
             egress: Arc::new(EgressPolicy::new(EgressRules::default(), Arc::new(Vec::new))),
             sender: webhook::WebhookSender::with_transport(Arc::clone(&self.0.environment.webhook_transport)),

@@ -194,6 +194,7 @@ fn record_end(
             chain_at: Since(firing.chain_at().filter(|_| cx.has(ReplayGate::LogicalTimes))),
             payload: Since(cx.has(ReplayGate::PendingWorkKept).then(|| firing.payload.clone())),
             follows_item: Since(firing.inherited_work.0 == Work::Item),
+            needs_repair: Since(cx.has(Gate::FailuresNeedRepair) && firing.is_irreplaceable()),
         };
         add_dead_letter(cx, letter);
     } else if let (FiringResult::Cancelled, Some(earlier)) = (state, &firing.dead_letter.0) {

@@ -284,11 +284,12 @@ pub(super) fn reencrypt_secrets(cx: &mut ApplyContext<'_>, command: &ReencryptSe
 pub(super) fn discard(cx: &mut ApplyContext<'_>, command: &DiscardDeadLetters) -> Reply {
     let mut discarded = 0;
     for firing in &command.firings {
-        if cx.state.dead_letters.remove(*firing) {
+        if let Some(letter) = cx.state.dead_letters.get(*firing).cloned() {
+            cx.state.dead_letters.remove(*firing);
             discarded += 1;
             cx.emit(Event::DeadLetterDiscarded { firing: *firing, by: command.request.by.clone() });
             // A schedule no longer counts as failed once its last dead letter is discarded.
-            dismiss::dead_letter_discarded(cx, firing.uid, &command.request.by);
+            dismiss::dead_letter_discarded(cx, &letter, &command.request.by);
             if cx.has(ReplayGate::DeadLettersKeepSchedule) {
                 lifecycle::remove_if_done(cx, firing.uid);
             }

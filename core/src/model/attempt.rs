@@ -92,6 +92,11 @@ pub struct AttemptReport {
 }
 
 impl AttemptReport {
+    /// Returns how long the attempt has taken, if this report was made at `reported_at`.
+    pub fn took(&self, reported_at: Timestamp) -> Span {
+        self.duration.0.unwrap_or_else(|| reported_at.since(self.sent_at))
+    }
+
     /// Creates a report without a status and without output.
     pub fn new(result: AttemptResult, sent_at: Timestamp, error: &str) -> Self {
         let (duration, never_arrived, ended_at) = Default::default();

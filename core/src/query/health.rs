@@ -10,10 +10,12 @@
 //! | work could start and has not, or was missed and no other run is pending | after [`GRACE_PERIOD`] |
 //! | three misses: skipped runs, failed attempts, or a backlog | after [`GRACE_PERIOD`], or twice its usual duration |
 //! | one miss | after [`LONG_GRACE_PERIOD`] |
-//! | with a fixed delay, a run that has not ended | after [`GRACE_PERIOD`], or far longer than its delay and its earlier runs |
+//! | a run has not ended | after ten minutes, and five times as long as its recent runs |
 //!
-//! So a daily job that hangs becomes unhealthy when it blocks its next run, while a frequent job can skip a run now and
-//! then. If work has stopped after a failure, the stoppage is the reason and not the failure, because users can filter
+//! A success repairs no failed item, and no failed period of a job that needs each one. Their dead letters keep the
+//! schedule unhealthy.
+//!
+//! A frequent job can skip a run now and then. If work has stopped after a failure, the stoppage is the reason and not the failure, because users can filter
 //! out alerts about failures.
 //!
 //! A schedule with `after` has no times of its own, so its work is due when that of its upstream schedules is.
@@ -45,8 +47,13 @@ pub const LONG_GRACE_PERIOD: Span = Span::from_secs(2 * 3_600);
 /// From this many misses on, the cause is assumed to be persistent, and the short grace period applies. A miss is a
 /// skipped run, a failed attempt, or a run that waits behind another.
 const REPEATED_MISSES: u64 = 3;
-/// With a fixed delay, a run is stuck when it has lasted this many times as long as the delay and as its earlier runs.
-const OVERRUN_FACTOR: u64 = 3;
+/// A run is stuck when it has lasted this many times as long as the longest recent one. A daily job has no run from the
+/// last end of a month among them, so the factor leaves room for one that takes several times as long.
+const OVERRUN_FACTOR: u64 = 5;
+/// No run is stuck before it has lasted this many grace periods.
+const MIN_OVERRUN_PERIODS: u64 = 10;
+/// When a run is stuck if no recent one has succeeded. The first run of a new job can take hours.
+const UNKNOWN_OVERRUN: Span = Span::from_secs(12 * 3_600);
 /// The maximum number of firings of a schedule that are read at each end of its backlog.
 const MAX_FIRINGS_READ: usize = 100;
 
@@ -128,13 +135,23 @@ pub fn evaluate(context: HealthContext<'_>, schedule: &Schedule) -> Option<Condi
 /// Returns true if the open problem of a schedule is resolved. `condition` is the result of [`evaluate`]. Pausing or
 /// freezing a schedule does not resolve it, because the job is still broken, unless the work that was in progress has
 /// succeeded.
-pub fn is_resolved(problem: &ScheduleProblem, schedule: &Schedule, condition: Option<&Condition>) -> bool {
+pub fn is_resolved(
+    state: &MachineState,
+    problem: &ScheduleProblem,
+    schedule: &Schedule,
+    condition: Option<&Condition>,
+) -> bool {
     let has_succeeded = schedule.last_success_at().is_some_and(|at| at >= problem.since)
-        && schedule.consecutive_failures == 0
+        && !has_failed(state, schedule)
         && schedule.unfinished == 0;
     condition.is_none_or(|condition| {
         condition.reason == Reason::Ended || condition.reason.is_intended() && has_succeeded
     })
+}
+
+/// Returns true if the last run of a schedule has failed, or an earlier one that no other run makes up for.
+pub fn has_failed(state: &MachineState, schedule: &Schedule) -> bool {
+    schedule.consecutive_failures > 0 || state.unrepaired(schedule.uid).next().is_some()
 }
 
 impl HealthContext<'_> {
@@ -188,8 +205,11 @@ impl HealthContext<'_> {
     }
 
     fn failed(self, schedule: &Schedule) -> Option<Condition> {
+        let first_unrepaired = self.state.unrepaired(schedule.uid).map(|letter| letter.ended_at).min();
         if schedule.consecutive_failures == 0 {
-            return None;
+            let since = first_unrepaired?;
+            let latest = self.state.unrepaired(schedule.uid).max_by_key(|letter| letter.ended_at)?;
+            return Some(Condition { firing: Some(latest.firing), ..Condition::new(Reason::Failed, since) });
         }
         let in_a_row = schedule.newest_outcomes().take_while(|past| past.state != FiringResult::Succeeded);
         // Older failures were dismissed.
@@ -197,6 +217,7 @@ impl HealthContext<'_> {
             in_a_row.filter(|past| past.state.is_failure()).take(schedule.consecutive_failures as usize);
         let latest = latest_failure(schedule);
         let since = counted.last().or(latest).map_or(schedule.updated_at, RecentFiring::decided_at);
+        let since = first_unrepaired.map_or(since, |first| first.min(since));
         Some(Condition {
             firing: latest.map(|past| past.id(schedule.uid)),
             ..Condition::new(Reason::Failed, since)
@@ -283,19 +304,20 @@ impl HealthContext<'_> {
             .or_else(|| self.overrunning(schedule, &firings))
     }
 
-    /// With a fixed delay, a run that hangs stops the job without any miss, because no later time exists until it ends.
+    /// A run lasts far longer than the recent ones. It causes no miss until another run is due, which can take a day.
     fn overrunning(self, schedule: &Schedule, firings: &[&Firing]) -> Option<Condition> {
-        let delay = schedule.definition.fixed_delay()?;
-        let firing = firings.iter().find(|firing| firing.kind.starts_delay() && firing.lease().is_some())?;
-        let since = firing.lease()?.started_at;
-        let overrun = |span: Span| Span::from_millis(span.as_millis().saturating_mul(OVERRUN_FACTOR));
+        let running = firings.iter().filter_map(|firing| Some((firing.lease()?.started_at, firing.id)));
+        let (since, id) = running.min()?;
+        let times = |span: Span, factor: u64| Span::from_millis(span.as_millis().saturating_mul(factor));
+        let expected = schedule.definition.policy.expect_duration.0.unwrap_or(Span::ZERO);
+        if self.now.since(since) < times(self.grace_period, MIN_OVERRUN_PERIODS).max(expected) {
+            return None;
+        }
         let successes = schedule.newest_outcomes().filter(|past| past.state == FiringResult::Succeeded);
         let usual = usual_duration(successes.filter_map(RecentFiring::duration).collect());
-        let usual = usual.map_or(LONG_GRACE_PERIOD, overrun);
-        let expected = schedule.definition.policy.expect_duration.0.unwrap_or(Span::ZERO);
-        let limit = self.grace_period.max(overrun(delay)).max(usual).max(expected);
+        let limit = usual.map_or(UNKNOWN_OVERRUN, |usual| times(usual, OVERRUN_FACTOR));
         (self.now.since(since) >= limit)
-            .then(|| Condition { firing: Some(firing.id), ..Condition::new(Reason::Stuck, since) })
+            .then(|| Condition { firing: Some(id), ..Condition::new(Reason::Stuck, since) })
     }
 
     /// Returns the oldest unfinished firings, and the newest whose grace period can have passed, by scheduled time. The
@@ -544,6 +566,7 @@ impl HealthContext<'_> {
         match condition.reason {
             // Its work succeeds, or is in progress.
             Reason::FollowUpMissing | Reason::Slow | Reason::Ended => None,
+            Reason::Failed if upstream.consecutive_failures == 0 => None,
             Reason::QueuePaused => {
                 let since = self.state.live_firings_of(upstream.uid).next()?.decided.at.max(condition.since);
                 self.is_old(since).then_some(Condition { since, ..condition })

@@ -8,9 +8,12 @@ use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
 
+use super::MachineState;
 use crate::collections::fair_share::{Shares, TableQuota};
+use crate::model::definition::NoticeKind;
 use crate::model::firing::FiringId;
 use crate::model::firing::dead_letter::DeadLetterRecord;
+use crate::primitives::format::Since;
 use crate::primitives::id::{RerunNumber, ScheduleUid};
 use crate::primitives::time::Timestamp;
 
@@ -60,6 +63,19 @@ impl DeadLetters {
     /// Returns the dead letters of a schedule, by scheduled time.
     pub fn of(&self, uid: ScheduleUid) -> impl DoubleEndedIterator<Item = &Arc<DeadLetterRecord>> {
         self.by_firing.range(id_range(uid)).map(|(_, letter)| letter)
+    }
+
+    /// Returns those dead letters of a schedule that [need a repair](DeadLetterRecord::needs_repair), by scheduled time.
+    pub fn unrepaired(&self, uid: ScheduleUid) -> impl DoubleEndedIterator<Item = &Arc<DeadLetterRecord>> {
+        self.of(uid).filter(|letter| letter.needs_repair.0)
+    }
+
+    /// Keeps the dead letters of a schedule, but lets it be healthy without their repair.
+    pub(crate) fn dismiss(&mut self, uid: ScheduleUid) {
+        for letter in self.unrepaired(uid).cloned().collect::<Vec<_>>() {
+            let dismissed = DeadLetterRecord { needs_repair: Since(false), ..Arc::unwrap_or_clone(letter) };
+            self.by_firing.insert(dismissed.firing, Arc::new(dismissed));
+        }
     }
 
     /// Adds or replaces a dead letter.
@@ -139,6 +155,23 @@ impl DeadLetters {
     }
 }
 
+impl MachineState {
+    /// Returns the failures of a schedule that no other run makes up for: its dead letters that need a repair, and then those
+    /// whose re-runs have not ended.
+    pub fn unrepaired(&self, uid: ScheduleUid) -> impl Iterator<Item = &Arc<DeadLetterRecord>> {
+        // A dismissal ends the alert, but not the re-runs. They have old scheduled times, so they come first.
+        let max_read = if self.has_failure_alert(uid) { MAX_DEAD_LETTERS } else { 0 };
+        let repeated =
+            self.live_firings_of(uid).take(max_read).filter_map(|rerun| rerun.dead_letter.0.as_ref());
+        self.dead_letters.unrepaired(uid).chain(repeated.filter(|letter| letter.needs_repair.0))
+    }
+
+    /// Returns true if the open problem of a schedule includes a failure.
+    pub(crate) fn has_failure_alert(&self, uid: ScheduleUid) -> bool {
+        self.problems.of(uid).is_some_and(|problem| problem.events.contains(&NoticeKind::Failed))
+    }
+}
+
 fn id_range(uid: ScheduleUid) -> RangeInclusive<FiringId> {
     let first = FiringId { uid, scheduled_at: Timestamp::from_millis(i64::MIN), run: RerunNumber(0) };
     first..=FiringId { uid, scheduled_at: Timestamp::NEVER, run: RerunNumber(u32::MAX) }
@@ -149,7 +182,6 @@ mod tests {
     use super::*;
     use crate::model::definition::ScheduleName;
     use crate::model::firing::{FiringKind, FiringResult};
-    use crate::primitives::format::Since;
     use crate::primitives::id::AttemptNumber;
 
     const QUOTA: TableQuota = TableQuota { size: MAX_DEAD_LETTERS, has_shares: true };
@@ -157,6 +189,7 @@ mod tests {
     fn letter(uid: u64, scheduled_at: i64, ended_at: i64) -> Arc<DeadLetterRecord> {
         Arc::new(DeadLetterRecord {
             follows_item: Default::default(),
+            needs_repair: Default::default(),
             firing: FiringId {
                 uid: ScheduleUid(uid),
                 scheduled_at: Timestamp::from_millis(scheduled_at),

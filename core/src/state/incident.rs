@@ -9,7 +9,7 @@ use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
 use super::problem::Reason;
-use crate::model::definition::NotifySettings;
+use crate::model::definition::{NoticeKind, NotifySettings};
 use crate::primitives::format::Since;
 use crate::primitives::id::{LogIndex, ScheduleUid};
 use crate::primitives::time::{Span, Timestamp};
@@ -74,6 +74,8 @@ pub struct Member {
     /// [`ScheduleProblem::confirmed`](super::problem::ScheduleProblem::confirmed) at `since`. It reveals a failure that a success has
     /// followed before the leader looked.
     pub confirmed: LogIndex,
+    /// Hashes of the errors of its failed items that have been alerted.
+    pub errors: Since<12, Vec<u64>>,
 }
 
 /// ```text
@@ -148,6 +150,19 @@ pub struct RefusingChannel {
     pub text: Box<str>,
 }
 
+/// What a channel can be told.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Topic {
+    /// An event that begins a problem of a schedule, or the absence of one of its workers.
+    Event(ScheduleUid, NoticeKind),
+    /// The problem of the cluster with this [key](super::problem::ClusterProblem::key).
+    Cluster(Box<str>),
+    /// The daily reminder of open problems.
+    Reminder,
+    /// The weekly report of a namespace. `None` is the cluster.
+    Report(Option<Arc<str>>),
+}
+
 /// See the module documentation.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Incidents {
@@ -157,6 +172,8 @@ pub struct Incidents {
     /// The schedules with an alert from before format version 8, whose pages were not recorded. Each is paged on its own
     /// until that alert has been resolved.
     pub unrecorded: OrdSet<ScheduleUid>,
+    /// When each channel last accepted a message about something that still matters.
+    pub receipts: Since<12, OrdMap<(Topic, ChannelId), Timestamp>>,
 }
 
 impl Incidents {

@@ -37,7 +37,7 @@ pub enum Reason {
     Slow,
     /// Nothing has succeeded within `expect_success_within`.
     NoSuccess,
-    /// A run does not end, and later times are lost or pile up.
+    /// A run takes far longer than usual, or later times are lost or pile up behind it.
     Stuck,
     /// Attempts fail again and again.
     Retrying,

@@ -39,6 +39,7 @@ mod outage;
 mod preview;
 mod queue;
 mod release;
+mod report;
 mod restore;
 mod schedule;
 mod secret;
@@ -112,6 +113,8 @@ enum Command {
     /// Show whether jobs are running and what needs attention; exit code 6 if the cluster cannot run jobs, 9 if
     /// something needs attention (a job that is paused or healthy again does not count)
     Status(status::StatusArgs),
+    /// Summarize the last week or another period: which runs failed or were missed, and what has become slower
+    Report(report::ReportArgs),
     /// List and dismiss incidents: open problems, grouped by cause
     Incident(RemoteArgs<incident::IncidentCommand>),
     /// Manage schedules: list, create, edit, pause, trigger
@@ -317,6 +320,7 @@ fn client_command(command: Command, matches: &ArgMatches, io: &mut Io<'_>) -> Re
         Command::Whoami(args) => runtime.block_on(login::whoami(args, io)),
         Command::Context { command } => runtime.block_on(context::run(command, io)),
         Command::Status(args) => runtime.block_on(status::run(args, io)),
+        Command::Report(args) => runtime.block_on(report::run(args, io)),
         Command::Incident(args) => runtime.block_on(incident::run(args, io)),
         Command::Schedule(args) => runtime.block_on(schedule::run(args, io)),
         Command::Timer(args) => runtime.block_on(timer::run(args, io)),

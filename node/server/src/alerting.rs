@@ -3,9 +3,10 @@
 //! ```text
 //!                                                   ┌─> view ─> `status` and the dashboard
 //!   health ─> problems ─> observation ─> incidents ─┴─> paging ─> pages ─┬─> outbox ─> a channel
+//!                │                            └─────────────> digests ───┤
 //!                └────────────────────────────────────────────> notices ─┘
 //! ```
-//! A notice is an unsent event of one schedule, for mail, Slack and webhooks. A page is an incident at PagerDuty. Both
+//! A notice is an unsent event of one schedule, for mail, chat and webhooks. A page is an incident at PagerDuty. Both
 //! are in the replicated state, as are the incidents, so a new leader continues where the last one stopped.
 //!
 //! A recipient is a notification channel. The most specific settings apply, separately for recipients and for events:
@@ -15,7 +16,9 @@
 mod advice;
 mod audience;
 mod cause;
+mod chat;
 mod cluster_problems;
+mod digest;
 mod email;
 mod faulty_worker;
 mod fingerprint;
@@ -33,11 +36,11 @@ mod paging;
 mod problems;
 mod refusals;
 mod sender;
-mod slack;
 mod stalls;
 #[cfg(test)]
 mod tests;
 pub(crate) mod view;
+mod weekly_report;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -68,6 +71,7 @@ use crate::config::Config;
 pub use crate::dispatch::webhook_auth::WebhookAuth;
 use email::Mailer;
 
+pub(crate) use chat::check as check_chat_url;
 pub(crate) use cluster_problems::ClusterProblemTask;
 pub use cluster_problems::ProblemFinder;
 pub(crate) use no_leader::watch_leader;
@@ -240,6 +244,29 @@ impl Notifier {
         recipients
     }
 
+    /// Returns true if a recipient is not among those of the cluster, whose readers are its operators.
+    fn is_of_team(&self, machine: &Machine, recipient: &Recipient) -> bool {
+        let of_cluster = self.settings(machine, None, None);
+        !self.recipients(machine, of_cluster.iter().flat_map(|(_, all)| all)).contains(recipient)
+    }
+
+    /// Returns true if a channel of a namespace or a schedule can be sent to, and has not refused its last alert.
+    pub(crate) fn has_working_channel(
+        &self,
+        machine: &Machine,
+        namespace: Option<&str>,
+        own: Option<&NotifySettings>,
+    ) -> bool {
+        let settings = self.settings(machine, namespace, own);
+        self.recipients(machine, settings.iter().flat_map(|(_, all)| all)).iter().any(|recipient| {
+            match recipient {
+                Recipient::Unreadable(..) => false,
+                Recipient::Email(_) if self.mailer.is_none() => false,
+                _ => refusals::ended(machine, recipient).next().is_none(),
+            }
+        })
+    }
+
     /// Sends a message. The error says why the recipient has not accepted it, without its URL or key.
     async fn send(&self, recipient: &Recipient, message: &NotifyMessage) -> Result<(), SendError> {
         let sent = match recipient {
@@ -248,8 +275,8 @@ impl Notifier {
                 None => Err("no mail server is configured: set host and from in [smtp]".to_owned().into()),
             },
             Recipient::Slack(url) => {
-                self.post(url, &slack::body(url, message), WebhookAuth::default(), &[400, 403, 404, 410])
-                    .await
+                let chat::Request { url, body, permanent } = chat::request(url, message)?;
+                self.post(&url, &body, WebhookAuth::default(), permanent).await
             }
             Recipient::Unreadable(_, why) => Err(why.to_string().into()),
             // 404 is not permanent, because a receiver can return it during a deployment.
@@ -328,7 +355,7 @@ impl Notifier {
             (status, retry_after, text) => Err(SendError {
                 why: format!("HTTP status {status} {}", mask.text(text.trim())).trim_end().to_owned(),
                 is_permanent: permanent.contains(&status),
-                retry_after,
+                retry_after: retry_after.or_else(|| chat::retry_after(&text)),
             }),
         }
     }

@@ -22,6 +22,7 @@ pub(crate) mod results;
 pub(crate) mod tail;
 pub(crate) mod text;
 pub(crate) mod timers;
+pub(crate) mod totals;
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -76,6 +77,7 @@ pub struct HistoryStore {
     scan_limit: usize,
     streaming: Arc<Semaphore>,
     results: Arc<results::ResultCache>,
+    totals: Arc<totals::TotalsCache>,
     /// Measures how long firings have waited. Without it, the log's time is used.
     clock: Option<Now>,
     /// Explains why firings wait for workers. Without it, only the replicated state does.
@@ -137,6 +139,7 @@ impl HistoryStore {
             scan_limit: usize::MAX,
             streaming,
             results: Arc::default(),
+            totals: Arc::default(),
             clock: None,
             workers: None,
         }

@@ -230,6 +230,7 @@ fn operations() -> Vec<BuildRoute> {
         routes!(reports: upcoming),
         routes!(reports: overview),
         routes!(reports: stats),
+        routes!(reports: report),
         routes!(reports: missed),
         routes!(ledger: rows),
         routes!(audit: list),

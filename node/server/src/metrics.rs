@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use campanile_core::machine::command::{Fire, Tick};
-use campanile_core::model::attempt::AttemptResult;
+use campanile_core::model::attempt::{AttemptReport, AttemptResult};
 use campanile_core::model::event::SkipReason;
 use campanile_core::model::firing::FiringKind;
 use campanile_core::model::reply::TickResult;
@@ -71,6 +71,7 @@ pub struct Metrics {
     lateness_commit: Histogram,
     lateness_send: Histogram,
     start_delay: Histogram,
+    duration: Histogram,
     tick_instants: Histogram,
     tick_plan: Histogram,
     begin_items: Histogram,
@@ -105,6 +106,7 @@ impl Metrics {
             lateness_send: lateness(),
             // 24 buckets from 5 ms to 11.6 hours.
             start_delay: Histogram::new(exponential_buckets(0.005, 2.0, 24)),
+            duration: Histogram::new(exponential_buckets(0.005, 2.0, 24)),
             tick_instants: batch(),
             // 16 buckets from 50 µs to 1.6 s (50 µs × 2^15). Plans that delay heartbeats are visible.
             tick_plan: Histogram::new(exponential_buckets(0.00005, 2.0, 16)),
@@ -180,6 +182,12 @@ impl Metrics {
             seconds(),
             self.start_delay.clone(),
         );
+        to.register_with_unit(
+            "attempt_duration",
+            "Duration of the successful attempts whose result this node received",
+            seconds(),
+            self.duration.clone(),
+        );
         to.register(
             "tick_instants",
             "Scheduled times that were decided in one log entry",
@@ -253,6 +261,13 @@ impl Metrics {
     /// Records how late a worker got the first lease of a firing.
     pub fn record_start(&self, delay: Span) {
         self.start_delay.observe(seconds(delay));
+    }
+
+    /// Records how long an attempt has taken, if it has succeeded. Failures often end early.
+    pub fn record_duration(&self, report: &AttemptReport, now: Timestamp) {
+        if report.result == AttemptResult::Succeeded {
+            self.duration.observe(seconds(report.took(now)));
+        }
     }
 
     /// Counts an attempt of this node that has ended.

@@ -1,11 +1,13 @@
 //! Answers questions about the past and the planned future: explanations, earlier states, timelines, statistics and
 //! outages. It only reads, and does not depend on the cluster.
 
+pub(crate) mod advisories;
 pub mod as_of;
 mod explain;
 pub(crate) mod health;
 mod missed;
 pub mod outages;
+pub mod period;
 pub(crate) mod planners;
 pub mod schedule_lookup;
 mod stats;

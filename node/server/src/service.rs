@@ -108,6 +108,8 @@ pub struct ServiceOptions {
     pub plan: plan::PlannerOptions,
     /// The size limits for pending timers.
     pub timer_limits: TimerLimits,
+    /// Whether the node runs with `--dev`, where nobody expects alerts or backups.
+    pub is_development: bool,
 }
 
 impl Default for ServiceOptions {
@@ -120,6 +122,7 @@ impl Default for ServiceOptions {
             max_clock_skew: Span::from_secs(1),
             plan: plan::PlannerOptions::default(),
             timer_limits: TimerLimits::default(),
+            is_development: false,
         }
     }
 }

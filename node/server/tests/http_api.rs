@@ -38,6 +38,7 @@ mod queue_namespaces;
 mod queues;
 mod renames;
 mod repairs;
+mod report;
 mod reruns;
 mod review;
 mod revisions;

@@ -10,10 +10,11 @@ use super::{missed_work, notice, problem};
 use crate::machine::ApplyContext;
 use crate::model::definition::{NoticeKind, ScheduleName};
 use crate::model::event::{DISMISS_FAILURE, DISMISS_INCIDENT, Event};
+use crate::model::firing::dead_letter::DeadLetterRecord;
 use crate::model::idempotency::RequestMeta;
 use crate::model::reply::{Rejection, Reply};
 use crate::model::schedule::Schedule;
-use crate::primitives::format::{Needs, ReplayGate, Since};
+use crate::primitives::format::{Gate, Needs, ReplayGate, Since};
 use crate::primitives::id::ScheduleUid;
 use crate::state::MachineState;
 use crate::state::incident::{IncidentId, Member, MemberStatus, Subject};
@@ -148,10 +149,18 @@ pub(in crate::machine) fn dismiss(
     Ok(Reply::Changed(forget_failures(cx, uid, &command.request.by)))
 }
 
-/// Dismisses the failure of a schedule if the discarded dead letter was its last one.
-pub(in crate::machine) fn dead_letter_discarded(cx: &mut ApplyContext<'_>, uid: ScheduleUid, by: &str) {
-    let is_failing = cx.state.schedule(uid).is_some_and(|schedule| schedule.consecutive_failures > 0);
-    if cx.has(ReplayGate::DiscardDismissesFailure) && is_failing && !cx.state.dead_letters.has_schedule(uid) {
+/// Dismisses the failure of a schedule if the discarded dead letter was the last one that kept it unhealthy.
+pub(in crate::machine) fn dead_letter_discarded(
+    cx: &mut ApplyContext<'_>,
+    letter: &DeadLetterRecord,
+    by: &str,
+) {
+    let uid = letter.firing.uid;
+    let was_last = match cx.state.schedule(uid).is_some_and(|schedule| schedule.consecutive_failures > 0) {
+        true => !cx.state.dead_letters.has_schedule(uid),
+        false => letter.needs_repair.0 && cx.state.unrepaired(uid).next().is_none(),
+    };
+    if cx.has(ReplayGate::DiscardDismissesFailure) && was_last {
         forget_failures(cx, uid, by);
     }
 }
@@ -162,9 +171,13 @@ fn forget_failures(cx: &mut ApplyContext<'_>, uid: ScheduleUid, by: &str) -> boo
     let (has_lost_work, is_missing) = (missed_work::clear_loss(cx, uid), cx.state.is_missing(uid));
     let subject = Subject::Schedule(uid);
     let is_flapping = cx.state.problems.incidents().members.get(&subject).is_some_and(|it| it.is_flapping);
-    if schedule.consecutive_failures == 0 && !has_lost_work && !is_missing && !is_flapping {
+    let has_failed = schedule.consecutive_failures > 0
+        || cx.state.dead_letters.unrepaired(uid).next().is_some()
+        || cx.has(Gate::FailuresNeedRepair) && cx.state.has_failure_alert(uid);
+    if !has_failed && !has_lost_work && !is_missing && !is_flapping {
         return false;
     }
+    cx.state.dead_letters.dismiss(uid);
     cx.state.roster.retain_failures(uid, |_| false);
     cx.state.update_unindexed(uid, |schedule| schedule.consecutive_failures = 0);
     if is_missing {

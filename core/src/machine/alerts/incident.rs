@@ -9,7 +9,7 @@ use crate::model::reply::Reply;
 use crate::primitives::format::{Needs, Since};
 use crate::primitives::time::Timestamp;
 use crate::state::incident::{
-    ChannelId, Member, MemberStatus, OwnedChannel, Page, PageKey, PageStatus, RefusingChannel, Subject,
+    ChannelId, Member, MemberStatus, OwnedChannel, Page, PageKey, PageStatus, RefusingChannel, Subject, Topic,
 };
 use crate::state::notice::{Notice, ReportedNotice};
 
@@ -42,6 +42,8 @@ pub enum IncidentChange {
     Refusal(OwnedChannel, Option<RefusingChannel>),
     /// Sends the trigger of an open page again, with this JSON payload, as planned at this time.
     Repeat { key: PageKey, payload: Arc<str>, at: Timestamp, needs: Needs<9> },
+    /// A channel has accepted a message about a topic at this time. `None` removes a receipt that no longer matters.
+    Receipt { topic: Topic, channel: ChannelId, at: Option<Timestamp>, needs: Needs<12> },
 }
 
 pub(in crate::machine) fn update(cx: &mut ApplyContext<'_>, command: &UpdateIncidents) -> Reply {
@@ -81,6 +83,13 @@ pub(in crate::machine) fn update(cx: &mut ApplyContext<'_>, command: &UpdateInci
             }
             IncidentChange::Delivered(channel, reported) => {
                 cx.state.notices.record_delivery(*channel, reported)
+            }
+            IncidentChange::Receipt { topic, channel, at, .. } => {
+                let key = (topic.clone(), *channel);
+                match at {
+                    Some(at) => incidents.receipts.0.insert(key, *at),
+                    None => incidents.receipts.0.remove(&key),
+                };
             }
             IncidentChange::Refusal(channel, None) => _ = incidents.refusals.remove(channel),
             IncidentChange::Refusal(channel, Some(refusal)) => {

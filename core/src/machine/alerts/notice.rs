@@ -99,7 +99,7 @@ pub(in crate::machine) fn attempt_failed(cx: &mut ApplyContext<'_>, before: &Fir
     if before.counted_attempts() != REPORTED_FAILURES
         || ends_soon
         || !cx.state.firing(before.id).is_some_and(|firing| firing.keeps_failing())
-        || cx.state.problems.of(uid).is_some_and(|problem| problem.events.contains(&NoticeKind::Failed))
+        || cx.state.has_failure_alert(uid)
     {
         return;
     }

@@ -16,7 +16,7 @@ use crate::model::event::Event;
 use crate::model::firing::{FiringId, FiringResult};
 use crate::model::maintenance::MaintenanceKind;
 use crate::model::reply::Reply;
-use crate::primitives::format::{Needs, ReplayGate, Since};
+use crate::primitives::format::{Gate, Needs, ReplayGate, Since};
 use crate::primitives::id::{LogIndex, ScheduleUid};
 use crate::primitives::time::{Span, Timestamp};
 use crate::state::incident::{MemberStatus, Subject};
@@ -64,6 +64,8 @@ pub(in crate::machine) fn update(cx: &mut ApplyContext<'_>, command: &UpdateProb
         }
         let Some(notice) = notice_of(cx, *uid, reason.event()) else { continue };
         let failures = cx.state.schedule(*uid).map_or(0, |schedule| schedule.consecutive_failures);
+        // Other items can have succeeded since the one that has failed.
+        let failures = failures.max(cx.has(Gate::FailuresNeedRepair).into());
         let in_a_row = if *reason == Reason::Failed { failures } else { 0 };
         // Failures in a silence have their notice already.
         let count =

@@ -75,7 +75,7 @@ impl NoticeKind {
 /// A notification channel whose address is a credential: anyone who knows it can send to it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Channel {
-    /// A Slack incoming webhook.
+    /// A chat, such as an incoming webhook of Slack.
     Slack,
     /// A PagerDuty service.
     PagerDuty,
@@ -102,7 +102,7 @@ pub struct NotifySettings {
     /// The events that are reported.
     pub on: Box<[NoticeKind]>,
     pub email: Box<[Box<str>]>,
-    /// The URL of a Slack incoming webhook.
+    /// The URL of a chat.
     pub slack: Option<Box<str>>,
     /// The routing key of a PagerDuty service.
     pub pagerduty: Option<Box<str>>,
@@ -118,6 +118,8 @@ pub struct NotifySettings {
     pub webhook_secret: Since<11, Option<Arc<str>>>,
     /// The headers of those requests, each with the name of the secret that has its value.
     pub webhook_headers: Since<11, BTreeMap<Box<str>, Arc<str>>>,
+    /// Whether the channels of a namespace or the cluster get a report each week.
+    pub weekly_report: Since<12, bool>,
 }
 
 impl Default for NotifySettings {
@@ -134,6 +136,7 @@ impl Default for NotifySettings {
             inherit: Since(false),
             webhook_secret: Since(None),
             webhook_headers: Since::default(),
+            weekly_report: Since(false),
         }
     }
 }

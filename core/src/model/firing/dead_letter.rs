@@ -36,6 +36,8 @@ pub struct DeadLetterRecord {
     pub payload: Since<11, Option<Option<Box<str>>>>,
     /// Whether it was a follow-up of an item, or repeated one.
     pub follows_item: Since<12, bool>,
+    /// Whether it keeps its schedule unhealthy, because no other run does its work. A dismissal clears that.
+    pub needs_repair: Since<12, bool>,
 }
 
 impl DeadLetterRecord {

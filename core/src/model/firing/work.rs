@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{Firing, FiringKind};
+use crate::model::definition::CatchUpMode;
 use crate::primitives::format::{FormatVersion, Gate, Since};
 
 /// The work that a firing does. Follow-ups inherit it.
@@ -36,6 +37,17 @@ impl Firing {
             _ if names_item => Work::Item,
             (FiringKind::Backfill(_) | FiringKind::Rerun, _) => Work::Past,
             (_, inherited) => inherited,
+        }
+    }
+
+    /// Returns true if no other run makes up for its failure: it is an item, or a period of a job that needs each one.
+    pub(crate) fn is_irreplaceable(&self) -> bool {
+        let needs_each_period = self.definition.policy.catch_up.mode == CatchUpMode::All;
+        match self.work() {
+            Work::Item => true,
+            Work::Past => needs_each_period,
+            Work::Live => needs_each_period && self.kind.is_scheduled(),
+            Work::Notification => false,
         }
     }
 

@@ -65,5 +65,9 @@ gates! {
         MachinesWait,
         /// A waiting run that `catch_up` ends is skipped, with the cause of its wait.
         MissedRunsAreSkipped,
+        /// The failure of an item, or of a period of a job that needs each one, lasts until its dead letter is handled.
+        FailuresNeedRepair,
+        /// The state records which channels have accepted an alert about each open problem.
+        Receipts,
     }
 }

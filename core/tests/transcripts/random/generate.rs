@@ -267,7 +267,7 @@ const LINES: &[(u64, &str)] = &[
         1,
         "put a/z queue=p expect=3s\nclock <later>\ntick\nput a/z queue=(p|q) expect=(3s|3s|1s|30s)[ label=app]",
     ),
-    (1, "delivered[ channel=2]"),
+    (1, "(delivered|receipts|receipts forgotten)[ channel=2]"),
     (1, "refusal (a|b)[ count=(2|21)][ ended]"),
 ];
 

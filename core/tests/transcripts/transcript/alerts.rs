@@ -1,14 +1,14 @@
 //! What people must hear of, and what must not bother them, from format version 7 on.
 //!
-//! The checks read rows and plain fields of the state. Of the code that decides, they call only `health::evaluate`.
+//! The checks read rows and plain fields of the state. Of the code that decides, they call only `health`.
 
 use std::collections::BTreeSet;
 
 use campanile_core::machine::Machine;
 use campanile_core::machine::command::Operation;
 use campanile_core::model::definition::{CatchUpMode, NoticeKind, QueueTarget};
-use campanile_core::model::event::{AfterAttempt, BY_EARLY_PING, Event, SkipReason};
-use campanile_core::model::firing::{FiringKind, Phase};
+use campanile_core::model::event::{AfterAttempt, BY_EARLY_PING, DISMISS_FAILURE, Event, SkipReason};
+use campanile_core::model::firing::{FiringId, FiringKind, Phase};
 use campanile_core::model::maintenance::Selector;
 use campanile_core::model::reply::Reply;
 use campanile_core::primitives::format::Needs;
@@ -24,11 +24,14 @@ use super::audit::Entry;
 pub struct Alerts {
     /// The runs that began without a scheduled time, and have not counted for one.
     unexpected_runs: BTreeSet<(ScheduleUid, Timestamp)>,
+    /// The timers, and the scheduled runs of jobs that need every period, that have failed and were not dismissed.
+    undone: BTreeSet<FiringId>,
 }
 
 impl Alerts {
     pub fn check(&mut self, entry: &Entry<'_>) {
         self.an_early_run_excuses_one_time(entry);
+        self.no_success_repairs_another_item(entry);
         output_is_delivered(entry);
         a_dismissal_ends_the_failure(entry);
         a_failure_hides_no_stop(entry);
@@ -36,6 +39,41 @@ impl Alerts {
         a_long_outage_is_reported(entry);
         alerts_name_their_problems(entry);
         no_time_is_too_late_after_a_freeze_that_runs_once(entry);
+    }
+
+    /// "For timers, and for jobs that need every period, the problem lasts until its dead letters are re-run or discarded."
+    fn no_success_repairs_another_item(&mut self, entry: &Entry<'_>) {
+        for row in entry.rows {
+            match &row.event {
+                Event::AttemptEnded { firing, outcome: AfterAttempt::End { .. }, .. } => {
+                    let has_own_work = entry.before.firing(*firing).is_some_and(|it| {
+                        let needs_all = it.definition.policy.catch_up.mode == CatchUpMode::All;
+                        let is_edited =
+                            entry.rows.iter().any(|row| matches!(row.event, Event::Defined { .. }));
+                        matches!(it.kind, FiringKind::Timer(_))
+                            || needs_all && it.kind.is_scheduled() && !is_edited
+                    });
+                    self.undone.extend(has_own_work.then_some(*firing));
+                }
+                Event::ActionRecorded { action, target, .. } if &**action == DISMISS_FAILURE => {
+                    self.undone.retain(|id| {
+                        entry.before.schedule(id.uid).is_some_and(|it| it.name.as_str() != &**target)
+                    });
+                }
+                _ => {}
+            }
+        }
+        let state = entry.after;
+        self.undone.retain(|id| state.dead_letters().get(*id).is_some() && state.format_level().0 >= 12);
+        let context = HealthContext { state, now: state.clock(), grace_period: GRACE_PERIOD };
+        for schedule in self.undone.iter().filter_map(|id| state.schedule(id.uid)) {
+            let condition = health::evaluate(context, schedule);
+            let is_over = |problem| health::is_resolved(state, problem, schedule, condition.as_ref());
+            assert!(
+                condition.is_some() && !state.problems().of(schedule.uid).is_some_and(is_over),
+                "a schedule has recovered while its work is undone"
+            );
+        }
     }
 
     fn an_early_run_excuses_one_time(&mut self, entry: &Entry<'_>) {

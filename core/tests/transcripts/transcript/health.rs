@@ -40,8 +40,10 @@ pub fn update(runner: &Runner, words: &Words) -> Operation {
     for schedule in machine.by_name(Bound::Unbounded) {
         let uid = schedule.uid;
         let condition = evaluate(runner, schedule);
-        if let Some(ended) =
-            machine.problems().of(uid).filter(|it| health::is_resolved(it, schedule, condition.as_ref()))
+        if let Some(ended) = machine
+            .problems()
+            .of(uid)
+            .filter(|it| health::is_resolved(machine, it, schedule, condition.as_ref()))
         {
             update.closed.push((uid, ended.confirmed));
             continue;

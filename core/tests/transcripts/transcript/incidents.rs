@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use campanile_core::machine::Machine;
 use campanile_core::machine::command::{DismissIncident, IncidentChange, Operation, UpdateIncidents};
-use campanile_core::model::definition::ScheduleName;
+use campanile_core::model::definition::{NoticeKind, ScheduleName};
 use campanile_core::model::event::{DISMISS_INCIDENT, Event};
 use campanile_core::model::maintenance::MaintenanceKind;
 use campanile_core::model::reply::Reply;
@@ -12,7 +12,7 @@ use campanile_core::primitives::format::{Needs, Since};
 use campanile_core::primitives::id::ScheduleUid;
 use campanile_core::primitives::time::Timestamp;
 use campanile_core::state::incident::{
-    ChannelId, IncidentId, Member, MemberStatus, Page, PageStatus, RefusingChannel, Subject,
+    ChannelId, IncidentId, Member, MemberStatus, Page, PageStatus, RefusingChannel, Subject, Topic,
 };
 use campanile_core::state::notice::{Notice, ReportedNotice};
 
@@ -36,6 +36,15 @@ pub fn plan(runner: &Runner, words: &Words) -> Option<Operation> {
         "delivered" => {
             let notices = runner.machine.notices().iter();
             notices.map(|notice| IncidentChange::Delivered(channel(), notice.reported())).collect()
+        }
+        // `receipts [channel=N] [forgotten]`: the channel has accepted an alert about each open problem.
+        "receipts" => {
+            let at = (!words.flag("forgotten")).then(|| runner.now());
+            let topics =
+                runner.machine.problems().schedules().map(|uid| Topic::Event(uid, NoticeKind::Failed));
+            topics
+                .map(|topic| IncidentChange::Receipt { topic, channel: channel(), at, needs: Needs })
+                .collect()
         }
         // `refusal NAMESPACE [count=N] [ended]`: its first N channels refuse alerts, or no longer do.
         "refusal" => {
@@ -153,6 +162,7 @@ pub fn check(entry: &Entry<'_>) {
     a_page_stays_until_it_is_resolved(entry, changes);
     a_repetition_replaces_no_trigger(entry, changes);
     a_delivery_hides_no_newer_event(entry, changes);
+    only_a_channel_changes_its_receipts(entry, changes);
     an_unrelated_edit_leaves_a_success_missing(entry);
     no_refusal_displaces_another(entry, changes);
     a_silence_of_one_schedule_mutes_no_other(entry);
@@ -247,6 +257,15 @@ fn a_delivery_hides_no_newer_event(entry: &Entry<'_>, changes: &[IncidentChange]
             assert!(earlier <= Some(count), "a delivery was forgotten");
         }
     }
+}
+
+fn only_a_channel_changes_its_receipts(entry: &Entry<'_>, changes: &[IncidentChange]) {
+    let mut expected = entry.before.problems().incidents().receipts.0.clone();
+    for change in changes {
+        let IncidentChange::Receipt { topic, channel, at, .. } = change else { continue };
+        expected = expected.alter(|_| *at, (topic.clone(), *channel));
+    }
+    assert_eq!(entry.after.problems().incidents().receipts.0, expected, "a receipt has changed by itself");
 }
 
 fn no_refusal_displaces_another(entry: &Entry<'_>, changes: &[IncidentChange]) {

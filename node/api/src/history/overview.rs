@@ -15,6 +15,20 @@ pub struct Overview {
     pub schedules: ScheduleCounts,
     /// The next scheduled time. `null` if there is none.
     pub next: Option<NextFiring>,
+    /// What deserves a look although it makes no schedule unhealthy. A node that runs with `--dev` lists nothing.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub advisories: Vec<Advisory>,
+}
+
+/// Something that raises no alert, and is therefore easily forgotten.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Advisory {
+    /// `no_channel`, `no_backup`, `dead_letters`, `silence`, `paused` or `queue_paused`. Later releases can add kinds.
+    pub kind: String,
+    /// A description in one line.
+    pub detail: String,
+    /// The command line that helps with it.
+    pub next: String,
 }
 
 /// The number of schedules by status. Each schedule has one state: `active`, `paused`, `errored` or `finished`. The

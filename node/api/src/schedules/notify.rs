@@ -31,7 +31,8 @@ pub struct Notify {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schema(max_items = 20)]
     pub email: Vec<String>,
-    /// The URL of a Slack incoming webhook.
+    /// The URL of a chat: an incoming webhook of Slack, Mattermost, Microsoft Teams, Discord or Google Chat, the method
+    /// `sendMessage` of a Telegram bot, or a topic of ntfy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(format = "uri")]
     pub slack: Option<String>,
@@ -60,6 +61,10 @@ pub struct Notify {
     /// channels keep their own events, and `after_failures` applies to all. Only a schedule can set it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub inherit: bool,
+    /// Sends the report of the last week to the channels, apart from PagerDuty, each Monday at 00:00 UTC. Only a namespace
+    /// or the cluster can set it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub weekly_report: bool,
 }
 
 /// The notification channels of a namespace or the cluster.
@@ -96,6 +101,9 @@ pub struct NotifyMessage {
     pub events: Vec<NotifyEvent>,
     /// The number of further events that are left out.
     pub more: u64,
+    /// Lines of text that follow the events, such as those of a weekly report.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notes: Vec<String>,
 }
 
 /// Events of one kind for one schedule.
@@ -249,6 +257,7 @@ impl From<&NotifySettings> for Notify {
             secrets: secrets.map(|(channel, name)| (channel.as_str().to_owned(), name.to_string())).collect(),
             after_failures: settings.after_failures.0,
             inherit: settings.inherit.0,
+            weekly_report: settings.weekly_report.0,
         }
     }
 }
@@ -262,7 +271,15 @@ impl FromJson for NoticeKind {
 
 impl FromJson for NotifySettings {
     fn from_json(json: Json<'_>) -> Option<Self> {
-        json.object(|fields| Some(read_settings(fields)))
+        let settings = json.object(|fields| Some(read_settings(fields)))?;
+        if settings.weekly_report.0 {
+            json.add_error_inside(
+                "/weekly_report",
+                "cannot be set here",
+                "use `campanile notify put --weekly-report`",
+            );
+        }
+        Some(settings)
     }
 }
 
@@ -312,6 +329,7 @@ fn read_settings(fields: &mut ObjectReader<'_>) -> NotifySettings {
         secrets: Since(secrets),
         after_failures: Since(fields.read_in_range("after_failures", 1..=1000)),
         inherit: Since(fields.read("inherit").unwrap_or(false)),
+        weekly_report: Since(fields.read("weekly_report").unwrap_or(false)),
     };
     let has_webhook = settings.webhook.is_some() || settings.secrets.0.contains_key(&Channel::Webhook);
     if !has_webhook && settings.webhook_secrets().next().is_some() {

@@ -510,6 +510,7 @@ pub(super) static FIRINGS: TableSpec<Firing> = TableSpec {
         Column::new("LATE", lateness)
             .minor(3)
             .keep_if(|firing| firing.start_delay_ms >= Some(NOTABLY_LATE_MS)),
+        Column::new("TOOK", duration).minor(2),
         Column::new("ATTEMPTS", |firing: &Firing| shown(&firing.counted_attempts())).minor(2),
         Column::new("FIRING", |firing: &Firing| shown(&firing.id)).minor(4),
         Column::new("REASON", reason).prose(),
@@ -714,6 +715,12 @@ fn kind(firing: &Firing) -> String {
 }
 
 /// Returns the time until the first attempt, if there is one.
+/// Returns how long the last attempt has taken, if it has ended.
+fn duration(firing: &Firing) -> String {
+    let took = |last: &Attempt| Some(last.ended_at()?.0.since(last.sent_at.unwrap_or(last.started_at).0));
+    optional(firing.attempts.last().and_then(took).map(|span| milliseconds(span.as_millis())))
+}
+
 fn lateness(firing: &Firing) -> String {
     optional(firing.start_delay_ms.map(milliseconds))
 }

@@ -13,7 +13,7 @@ use crate::terminal::wrap::{indentation, width, wrap, wrap_command};
 const GROUPS: [(&str, &[&str]); 7] = [
     ("Get started", &["demo", "serve", "worker", "import"]),
     ("Define jobs", &["schedule", "timer", "calendar", "secret", "notify"]),
-    ("Monitor jobs", &["status", "incident", "agenda", "firing", "logs", "explain", "outage"]),
+    ("Monitor jobs", &["status", "report", "incident", "agenda", "firing", "logs", "explain", "outage"]),
     ("Pause and rerun jobs", &["freeze", "silence", "queue", "dead-letter", "backfill"]),
     ("Access and teams", &["login", "logout", "whoami", "context", "token", "namespace", "audit"]),
     (
@@ -40,6 +40,7 @@ const SECTIONS: &[(&str, &[&str])] = &[
     ("/docs/guides/workers.html#where-to-put-a-password-or-an-api-key", &["secret"]),
     ("/docs/guides/health.html#set-up-alerts", &["notify"]),
     ("/docs/guides/health.html#check-the-health-of-your-jobs", &["status"]),
+    ("/docs/guides/health.html#see-how-last-week-went", &["report"]),
     ("/docs/reference/alerts.html#incidents", &["incident"]),
     ("/docs/guides/manage-schedules.html#see-what-runs-when", &["agenda"]),
     ("/docs/guides/investigate-a-run.html", &["firing", "explain", "outage"]),
@@ -251,6 +252,8 @@ const EXAMPLES: &[&str] = &[
     "timer get shop/remind order-777",
     "timer get order-777",
     "timer cancel shop/remind order-777",
+    "report",
+    "report --from -30d --namespace shop",
     "agenda",
     "agenda --from 22:00 --until 06:00 --namespace shop",
     "agenda -f schedules/",

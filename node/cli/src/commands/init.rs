@@ -6,6 +6,8 @@
 //! DIR/HOST/…                             everything that belongs to /etc/campanile on that machine
 //! ```
 
+mod alerts;
+
 use std::collections::BTreeSet;
 use std::fs;
 use std::net::IpAddr;
@@ -52,6 +54,8 @@ pub(super) struct InitArgs {
     /// Data directory on each node
     #[arg(long, value_name = "DIR", default_value = "/var/lib/campanile/data")]
     data_dir: PathBuf,
+    #[command(flatten)]
+    alerts: alerts::AlertArgs,
 }
 
 pub(super) fn run(args: &InitArgs, io: &mut Io<'_>) -> Result<(), CliError> {
@@ -87,7 +91,9 @@ fn create(args: &InitArgs, io: &mut Io<'_>) -> Result<(), CliError> {
         peers: hosts.iter().map(Host::peer_address).collect(),
         install_dir: args.install_dir.display().to_string(),
         data_dir: args.data_dir.display().to_string(),
+        alerts: args.alerts.settings(&args.install_dir),
     };
+    let credentials = args.alerts.read_files()?;
     let ca_name = format!("Campanile CA of {}", settings.name);
     let validity = Validity { now: io.now, days: CA_DAYS };
     let ca = create_ca(&ca_name, validity).map_err(|error| cert::failed(&error))?;
@@ -96,6 +102,9 @@ fn create(args: &InitArgs, io: &mut Io<'_>) -> Result<(), CliError> {
     files.write_pair("ca", &ca)?;
     for name in ["admin.token", "secrets.key"] {
         files.write(name, &random_text()?, Readers::Owner)?;
+    }
+    for (name, text) in credentials {
+        files.write(name, &text, Readers::Owner)?;
     }
     files.write("client.env", &client_environment(dir, hosts)?, Readers::Everyone)?;
     for host in hosts {
@@ -154,6 +163,9 @@ fn write_node(dir: &Path, host: &Host, settings: &ClusterSettings, io: &Io<'_>) 
         [("ca.pem", Readers::Everyone), ("admin.token", Readers::Owner), ("secrets.key", Readers::Owner)]
     {
         files.write(name, &read(&dir.join(name))?, readers)?;
+    }
+    for name in alerts::FILES.into_iter().filter(|name| dir.join(name).exists()) {
+        files.write(name, &read(&dir.join(name))?, Readers::Owner)?;
     }
     files.write(CONFIG_FILE, &settings.to_toml(host), Readers::Everyone)
 }
@@ -234,7 +246,7 @@ fn cluster_name(text: &str) -> Result<String, String> {
 }
 
 /// Settings that are the same on all nodes of a cluster.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone)]
 struct ClusterSettings {
     /// Name of the cluster, which cannot be changed later
     name: String,
@@ -244,6 +256,8 @@ struct ClusterSettings {
     install_dir: String,
     /// Data directory on each node
     data_dir: String,
+    /// The mail server and the notification channels.
+    alerts: Table,
 }
 
 impl ClusterSettings {
@@ -264,12 +278,14 @@ impl ClusterSettings {
             peers: cluster.get("peers")?.as_array()?.iter().filter_map(text).collect(),
             install_dir: Path::new(&ca_file).parent()?.display().to_string(),
             data_dir: text(table.get("data_dir")?)?,
+            alerts: alerts::settings_in(table),
         })
     }
 
     /// Returns the configuration file of the node at `host`.
     fn to_toml(&self, host: &Host) -> String {
-        let Self { name, peers, install_dir, data_dir } = self;
+        let Self { name, peers, install_dir, data_dir, alerts } = self;
+        let alerts = if alerts.is_empty() { String::new() } else { format!("\n# Alerts.\n{alerts}") };
         let installed = |name: &str| quoted(&format!("{install_dir}/{name}"));
         let peers: Vec<String> = peers.iter().map(|peer| quoted(peer)).collect();
         format!(
@@ -305,7 +321,7 @@ impl ClusterSettings {
              \n\
              [secrets]\n\
              # Key that encrypts the secrets of the cluster on disk. It is the same on all nodes.\n\
-             key_file = {secrets}\n",
+             key_file = {secrets}\n{alerts}",
             data_dir = quoted(data_dir),
             api_listen = quoted(&format!("{}:{}", listen_host(&host.name), host.api_port)),
             api_url = quoted(&host.api_url()),

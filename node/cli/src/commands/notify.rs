@@ -41,7 +41,7 @@ pub(super) enum NotifyCommand {
 
 /// Arguments of `campanile notify put`.
 #[derive(Debug, Args)]
-#[command(group = ArgGroup::new("to").required(true).multiple(true).args(["email", "slack_secret", "pagerduty_secret", "webhook_secret", "webhook", "webhook_signing_secret", "webhook_secret_header", "on", "after_failures", "file"]))]
+#[command(group = ArgGroup::new("to").required(true).multiple(true).args(["email", "slack_secret", "pagerduty_secret", "webhook_secret", "webhook", "webhook_signing_secret", "webhook_secret_header", "on", "after_failures", "weekly_report", "file"]))]
 pub(super) struct NotifyPutArgs {
     /// Namespace whose channels to change [default: the channels of the whole cluster]
     #[arg(short, long, value_parser = args::segment)]
@@ -49,7 +49,7 @@ pub(super) struct NotifyPutArgs {
     /// Email address to add (repeatable); `none` removes the present ones
     #[arg(long, value_name = "ADDRESS")]
     email: Vec<String>,
-    /// Secret with the URL of a Slack incoming webhook
+    /// Secret with the URL of a chat: Slack, Mattermost, Microsoft Teams, Discord, Telegram, Google Chat or ntfy
     #[arg(long, value_name = "SECRET", value_parser = args::segment)]
     slack_secret: Option<String>,
     /// Secret with the routing key of a PagerDuty service
@@ -73,6 +73,9 @@ pub(super) struct NotifyPutArgs {
     /// Alert only after this many consecutive failures
     #[arg(long, value_name = "N")]
     after_failures: Option<u32>,
+    /// Send a report of the last week each Monday; `--weekly-report=false` ends that
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    weekly_report: Option<bool>,
     /// Keep the present addresses, and the channels and settings that no other flag names (the default)
     #[arg(long, conflicts_with_all = ["file", "replace"])]
     add: bool,
@@ -81,7 +84,7 @@ pub(super) struct NotifyPutArgs {
     replace: bool,
     /// YAML or JSON file with the fields of `notify`, which replace all channels; `-` reads standard input
     #[arg(short, long, value_name = "FILE")]
-    #[arg(conflicts_with_all = ["email", "slack_secret", "pagerduty_secret", "webhook_secret", "webhook", "webhook_signing_secret", "webhook_secret_header", "on", "after_failures"])]
+    #[arg(conflicts_with_all = ["email", "slack_secret", "pagerduty_secret", "webhook_secret", "webhook", "webhook_signing_secret", "webhook_secret_header", "on", "after_failures", "weekly_report"])]
     file: Option<PathBuf>,
 }
 
@@ -170,6 +173,7 @@ async fn put(client: &Client, args: &NotifyPutArgs, format: Format, io: &mut Io<
         "webhook_secret_headers",
         "secrets",
         "after_failures",
+        "weekly_report",
     ];
     changes::print_replaced(io, &name, &before, &after, &fields);
     print_typed(io, format, &after, &name, |io, now| {
@@ -212,6 +216,7 @@ fn added(args: &NotifyPutArgs, mut notify: Notify) -> Value {
     notify.webhook_secret_headers.retain(|_, secret| secret != NONE);
     notify.on = args.on.clone().or(notify.on);
     notify.after_failures = args.after_failures.or(notify.after_failures);
+    notify.weekly_report = args.weekly_report.unwrap_or(notify.weekly_report);
     json!(notify)
 }
 
@@ -228,7 +233,8 @@ fn channels(Recipients { notify, .. }: &Recipients) -> String {
     });
     let email = (!notify.email.is_empty()).then(|| joined(&notify.email, ""));
     let all: Vec<String> = email.into_iter().chain(channels).collect();
-    if all.is_empty() { "nobody".to_owned() } else { all.join(", ") }
+    let report = if notify.weekly_report { ", with a weekly report" } else { "" };
+    if all.is_empty() { "nobody".to_owned() } else { all.join(", ") + report }
 }
 
 async fn test(

@@ -8,7 +8,8 @@ use campanile_api::cluster::{Cluster, ClusterProblem};
 use campanile_api::health::Health;
 use campanile_api::incident::{Incident, Incidents};
 use campanile_api::maintenance::Maintenance;
-use campanile_api::overview::{Overview, ScheduleCounts};
+use campanile_api::missed::MissedRuns;
+use campanile_api::overview::{Advisory, Overview, ScheduleCounts};
 use campanile_api::page::Page;
 use campanile_api::problem::Code;
 use campanile_api::restore::RestoreGap;
@@ -16,6 +17,7 @@ use campanile_api::time::Rfc3339;
 use campanile_api::worker::Worker;
 use campanile_client::{ApiRequest, Client};
 use campanile_core::model::event::BY_RESTORE;
+use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_core::query::health::Reason;
 use clap::Args;
 use serde::Serialize;
@@ -27,7 +29,7 @@ use crate::connection::connect;
 use crate::connection::response::{Summary, has_code, read_as};
 use crate::input::args::{self, Connect, Output};
 use crate::terminal::error::{CliError, ExitStatus};
-use crate::terminal::format::{escape_control, names, shown};
+use crate::terminal::format::{escape_control, names, plural, shown};
 use crate::terminal::io::Io;
 use crate::terminal::print::{Format, print_one};
 
@@ -73,6 +75,9 @@ struct Status {
     /// For scripts, and for the table view if the node has no incidents.
     attention: Vec<Item>,
     incidents: Vec<Incident>,
+    /// What raises no alert. It does not change the exit code.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    advisories: Vec<Advisory>,
     #[serde(skip)]
     more_incidents: u64,
 }
@@ -188,6 +193,10 @@ async fn read(client: &Client, namespace: Option<&str>, io: &mut Io<'_>) -> Resu
             workers_with(client, "shared_name")
         )
     };
+    let mut advisories = overview.advisories;
+    if !is_impaired {
+        advisories.extend(missed_runs(client, namespace, overview.at.0).await);
+    }
     let Incidents { items: incidents, more: more_incidents } = open;
     Ok(Status {
         paused_workers,
@@ -199,7 +208,22 @@ async fn read(client: &Client, namespace: Option<&str>, io: &mut Io<'_>) -> Resu
         freezes,
         attention,
         incidents,
+        advisories,
         more_incidents,
+    })
+}
+
+/// Counts the runs of the last day that never started. It ignores errors, because the rest of the status does not need it.
+async fn missed_runs(client: &Client, namespace: Option<&str>, now: Timestamp) -> Option<Advisory> {
+    let after = Rfc3339(now - Span::from_secs(86_400));
+    let request = ApiRequest::get("/v1/missed").query("after", &after).query("count_only", &true);
+    let response = client.try_once(&request.query_if("namespace", namespace)).await.ok()?;
+    let MissedRuns { missed, made_up, complete, .. } = read_as(&response.body).ok()?;
+    let (count, bound) = (missed.saturating_sub(made_up), if complete { "" } else { "at least " });
+    (count > 0).then(|| Advisory {
+        kind: "missed_runs".into(),
+        detail: format!("Missed in the last 24 hours: {bound}{}.", plural(count, "run")),
+        next: "campanile report --from -1d".into(),
     })
 }
 
@@ -341,7 +365,7 @@ fn print(io: &mut Io<'_>, status: &Status, namespace: Option<&str>) -> std::io::
         print_freezes(io, &status.freezes)?;
         print_workers(io, status)?;
         writeln!(io.out)?;
-        if status.attention.is_empty() && status.incidents.is_empty() {
+        if status.attention.is_empty() && status.incidents.is_empty() && status.advisories.is_empty() {
             writeln!(io.out, "Nothing needs attention.")?;
         }
     } else {
@@ -358,6 +382,10 @@ fn print(io: &mut Io<'_>, status: &Status, namespace: Option<&str>) -> std::io::
     let more = incidents.len().saturating_sub(MAX_SHOWN) as u64 + status.more_incidents;
     if more > 0 {
         writeln!(io.out, "and {more} more\n  $ campanile {list}{scope}")?;
+    }
+    for Advisory { detail, next, .. } in status.advisories.iter().filter(|_| status.jobs_run != Some(false)) {
+        let detail = io.wrapped(&io.local_times(&escape_control(detail)));
+        writeln!(io.out, "{detail}\n  $ {}", shown(next))?;
     }
     Ok(())
 }

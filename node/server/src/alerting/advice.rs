@@ -36,14 +36,14 @@ mod tests {
 
     use super::*;
     use crate::alerting::message::tests::sample;
-    use crate::alerting::{ClusterInfo, layout, pagerduty, slack};
+    use crate::alerting::{ClusterInfo, chat, layout, pagerduty};
 
     /// Returns a command as each channel shows it, unless the channel leaves it out.
     fn as_shown(command: &str) -> Vec<String> {
         let mut message = sample([("a/x", "failed", 1)]);
         message.events[0].next = vec![command.to_owned()];
         let page = pagerduty::payload(&ClusterInfo { name: "c".into(), url: None }, &message.events, false);
-        let chat = slack::body("https://chat.example.com", &message);
+        let chat = chat::request("https://chat.example.com", &message).unwrap().body;
         let mut shown = vec![page["custom_details"]["commands"][0].as_str().unwrap().to_owned()];
         let mail = layout::text(&message);
         shown.extend(mail.lines().filter(|line| line.starts_with("campanile worker")).map(str::to_owned));

@@ -102,6 +102,11 @@ impl<O: LeaderHandle> LeaderTask for ClusterProblemTask<O> {
                 return tracing::debug!(%why, "cannot record the problems of the cluster; retrying");
             }
         }
+        let known = state.problems().of_cluster();
+        for new in tracker.lasting().iter().filter(|it| known.iter().all(|old| old.key != it.key)) {
+            let incident = super::id_text(super::cluster_incident(&new.key));
+            tracing::warn!(incident, reason = kind_of(new), "a new incident; see `campanile status`");
+        }
         self.tracker = tracker;
     }
 }

@@ -13,7 +13,7 @@ use regex::{Captures, Regex};
 const BLANK: &str = "#";
 /// The words that come before a host, a code, an id, the address of a client, and the name of a job.
 const HOST_LABELS: [&str; 6] = ["host", "hostname", "server", "node", "connect to", "connection to"];
-const CODE_LABELS: [&str; 12] = [
+const CODE_LABELS: [&str; 13] = [
     "port",
     "status",
     "code",
@@ -21,6 +21,7 @@ const CODE_LABELS: [&str; 12] = [
     "errorcode",
     "error",
     "errno",
+    "winerror",
     "sqlstate",
     "exit",
     "signal",
@@ -83,8 +84,10 @@ pub(super) fn of(line: &str, job: &ScheduleName) -> String {
         let shown = match word {
             _ if is_own_name && (is_prefix || is_labelled(&JOB_LABELS) || label == BLANK) => BLANK.to_owned(),
             _ if is_host && is_ephemeral(port) => name.to_owned(),
-            // In `cannot fetch user: 404`, the colon ends the clause.
-            _ if is_labelled(&ID_LABELS) && is_hex(word) && !(is_status && gap == ": ") => BLANK.to_owned(),
+            // In `cannot fetch user: 404` and `cannot load account (403)`, the clause ends before the number.
+            _ if is_labelled(&ID_LABELS) && is_hex(word) && !(is_status && matches!(gap, ": " | " (")) => {
+                BLANK.to_owned()
+            }
             _ if is_host || is_status || is_code && !is_ephemeral(word) => word.to_owned(),
             _ if label == "id" || CALENDAR.is_match(word) => BLANK.to_owned(),
             _ => without_parameters(word, is_file, label == "tmp" && gap.starts_with('/')),
@@ -159,6 +162,10 @@ mod tests {
             "2027-01-04 03:00:01.101 UTC [57] FATAL: the database system is shutting down",
             "2027-01-05 13:10:02.9 UTC [41213] FATAL: the database system is shutting down",
         ],
+        ["[WinError 5] cannot open 17", "[WinError 5] cannot open 18"],
+        ["[WinError 32] cannot open 17", "[WinError 32] cannot open 18"],
+        ["cannot load account (403) in 17 ms", "cannot load account (403) in 18 ms"],
+        ["cannot load account (502) in 17 ms", "cannot load account (502) in 18 ms"],
         ["2027-01-04T03:00:01Z job[7]: reset", "2027-01-04T13:15:00.005Z job[41213]: reset"],
         ["2027-01-04 03:00:01,503 ERROR no ledger", "2027-01-04 03:00:01,471 ERROR no ledger"],
         ["2027/01/04 03:00:01 no rows", "2027/11/14 23:59:59 no rows"],

@@ -24,6 +24,10 @@ const MAX_NEW: usize = 500;
 const MAX_WITNESSES: usize = 100;
 /// An older failure does not show that its cause lasts. That of a monthly job would otherwise hide the next outage.
 const RECENT: Span = Span::from_secs(2 * 3_600);
+/// After this many failures without a success, the job is broken as a whole, and not just some of its items.
+const FAILURE_SERIES: u32 = 5;
+/// Maximum number of errors of failed items that are alerted in one problem. An error can name its item.
+const MAX_ERRORS: usize = 10;
 
 /// Returns everything that has or lately had a problem, each with its place in an incident.
 pub(super) fn group(observer: Observer<'_>) -> Vec<(Observation<'_>, Member)> {
@@ -103,7 +107,12 @@ impl<'a> Grouping<'a> {
             seen.reason().and(seen.main_reason()).filter(|reason| !member.reasons.contains(reason));
         let is_news = new_reason.is_some_and(|reason| seen.events.contains(&reason.event()));
         let since = seen.since().unwrap_or(observer.now);
+        let has_worsened = self.note_failed_items(seen, member);
         match member.status {
+            Alerting | Relapsed if has_worsened => {
+                member.is_flapping = false;
+                self.join(seen, member, Alerting, observer.now);
+            }
             Dismissed if new_reason.is_none() && seen.problem.is_none() => {}
             Resolved | Pending | Dismissed if self.starts_alert(seen) => {
                 let has_returned = seen.main_reason().is_none_or(|reason| member.reasons.contains(&reason));
@@ -159,6 +168,34 @@ impl<'a> Grouping<'a> {
             member.incident = root.incident;
             member.status = Dismissed;
         }
+    }
+
+    /// Records the error of the latest failed item. Returns true if that is a new one, or if items no longer succeed. The
+    /// problem lasts until each item is repaired, so it could otherwise hide a much greater one for weeks.
+    fn note_failed_items(&self, seen: &Observation<'_>, member: &mut Member) -> bool {
+        let (Subject::Schedule(uid), [schedule], Some(problem)) =
+            (&seen.subject, &*seen.schedules, seen.problem)
+        else {
+            member.errors.0.clear();
+            return false;
+        };
+        let Some(latest) = self.observer.machine.dead_letters().unrepaired(*uid).max_by_key(|it| it.ended_at)
+        else {
+            return false;
+        };
+        let is_first = member.errors.0.is_empty();
+        if seen.failure() != Some(latest.firing) || !is_first && problem.confirmed == member.confirmed {
+            return false;
+        }
+        if member.status == Alerting {
+            member.confirmed = problem.confirmed;
+        }
+        let error = short_hash(&serde_json::json!(cause::find(self.observer, seen)).to_string());
+        let is_new = member.errors.0.len() < MAX_ERRORS && !member.errors.0.contains(&error);
+        member.errors.0.extend(is_new.then_some(error));
+        let is_series = schedule.consecutive_failures >= FAILURE_SERIES
+            && schedule.last_success_at() > Some(member.since);
+        !is_first && (is_new || is_series)
     }
 
     /// Handles a problem that is gone, for the moment or permanently.
@@ -301,11 +338,11 @@ impl<'a> Grouping<'a> {
         // The alert about a failure also covers retries, and the wait for an upstream schedule.
         let is_covered = matches!(seen.reason(), Some(Reason::Retrying | Reason::Upstream))
             && seen.events.contains(&NoticeKind::Failed);
+        // Other items can have succeeded since the one that has failed.
+        let in_a_row = schedule.consecutive_failures.max(1);
         is_covered
             || event.is_some_and(|event| {
-                self.observer
-                    .settings(schedule)
-                    .any(|it| audience::reports(&it, event, schedule.consecutive_failures))
+                self.observer.settings(schedule).any(|it| audience::reports(&it, event, in_a_row))
             })
     }
 

@@ -223,6 +223,7 @@ pub(super) fn text(message: &NotifyMessage) -> String {
     lines.extend(listed.iter().map(|section| headline(section, |cause| cause)));
     lines.extend((message.more > 0).then(|| format!("and {} more", message.more)));
     lines.extend((!listed.is_empty() || message.more > 0).then(String::new));
+    lines.extend(message.notes.iter().cloned().chain((!message.notes.is_empty()).then(String::new)));
     lines.push(footer(message));
     lines.join("\n")
 }

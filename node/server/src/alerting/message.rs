@@ -27,12 +27,15 @@ use url::{Position, Url};
 
 use super::layout::{self, DETAILED};
 use super::{ClusterInfo, NO_LEADER, advice, cluster_incident, cluster_problems, faulty_worker, id_text};
-use crate::history::HistoryStore;
 use crate::history::pending::Waits;
+use crate::history::{HistoryStore, NamespaceFilter};
 use crate::reports::health;
 
 /// Maximum number of events whose runs are read from the ledger.
 const MAX_RUNS_READ: usize = 100;
+
+/// Says whether the readers of a message can pause and resume a worker of a schedule.
+type MayManage<'a> = &'a dyn Fn(&Schedule, &str) -> bool;
 
 /// The events of a notice that a recipient has not received yet.
 #[derive(Debug, Clone)]
@@ -41,10 +44,22 @@ pub(crate) struct UnsentNotice {
     pub(crate) count: u64,
 }
 
-/// Returns the events of some notices. Reads the runs from the ledger, so it belongs on a blocking thread.
-pub(crate) fn events(unsent: &[UnsentNotice], records: &HistoryStore, machine: &Machine) -> Vec<NotifyEvent> {
+/// Returns the events of some notices. A team is advised only what it may do. Reads the runs from the ledger, so it belongs
+/// on a blocking thread.
+pub(crate) fn events(
+    unsent: &[UnsentNotice],
+    records: &HistoryStore,
+    machine: &Machine,
+    is_for_team: bool,
+) -> Vec<NotifyEvent> {
+    let waits = records.waits(machine, machine.clock());
+    let may_manage = |schedule: &Schedule, worker: &str| {
+        let team = NamespaceFilter::only(schedule.name.namespace());
+        !is_for_team
+            || schedule.definition.target.queue().is_some_and(|queue| waits.may_manage(&team, queue, worker))
+    };
     let mut events: Vec<(NotifyEvent, Option<FiringId>)> =
-        unsent.iter().flat_map(|unsent| events_of(unsent, records.waits(machine, machine.clock()))).collect();
+        unsent.iter().flat_map(|unsent| events_of(unsent, waits, &may_manage)).collect();
     events
         .sort_by_cached_key(|(event, _)| (layout::rank(event), Reverse(event.count), event.schedule.clone()));
     let with_run = |(position, (event, id)): (usize, (NotifyEvent, Option<FiringId>))| {
@@ -57,9 +72,12 @@ pub(crate) fn events(unsent: &[UnsentNotice], records: &HistoryStore, machine: &
                 let is_dead_letter = id.is_some_and(|id| machine.dead_letters().get(id).is_some());
                 let event = with_firing(event, firing, is_dead_letter);
                 match id.and_then(|id| machine.schedule(id.uid)) {
-                    Some(schedule) => {
-                        with_faulty_worker(with_own_target(event, records, schedule), machine, schedule)
-                    }
+                    Some(schedule) => with_faulty_worker(
+                        with_own_target(event, records, schedule),
+                        machine,
+                        schedule,
+                        &may_manage,
+                    ),
                     None => event,
                 }
             }
@@ -84,30 +102,50 @@ pub(crate) fn compose(
         .filter(|event| event.output.is_none())
         .for_each(|event| event.firing = None);
     let (id, url) = (id(&cluster.name, unsent), cluster.url.clone());
-    let message =
-        NotifyMessage { id, cluster: cluster.name.clone(), url, subject, text: String::new(), events, more };
+    let message = NotifyMessage {
+        id,
+        cluster: cluster.name.clone(),
+        url,
+        subject,
+        text: String::new(),
+        events,
+        more,
+        notes: Vec::new(),
+    };
     NotifyMessage { text: layout::text(&message), ..message }
 }
 
 /// Returns a message that shows that a channel works. `at` makes its id unique.
 pub(super) fn test_message(cluster: &ClusterInfo, subject: &str, at: Timestamp) -> NotifyMessage {
-    let mut message = NotifyMessage {
-        id: format!("test-{}", at.as_millis()),
-        cluster: cluster.name.clone(),
-        url: cluster.url.clone(),
-        subject: format!("Test message for {subject}"),
-        text: "Failed runs are reported here.\n\n".into(),
-        events: Vec::new(),
-        more: 0,
-    };
-    message.text += &layout::footer(&message);
-    message
+    let (id, subject) = (format!("test-{}", at.as_millis()), format!("Test message for {subject}"));
+    with_notes(
+        compose(cluster, &[], Vec::new(), 0),
+        id,
+        subject,
+        vec!["Failed runs are reported here.".into()],
+    )
+}
+
+/// Gives a message another id and subject, and lines of text after its events.
+pub(super) fn with_notes(
+    message: NotifyMessage,
+    id: String,
+    subject: String,
+    notes: Vec<String>,
+) -> NotifyMessage {
+    let message = NotifyMessage { id, subject, notes, ..message };
+    NotifyMessage { text: layout::text(&message), ..message }
 }
 
 /// Returns the events of a notice, each with its run. Each problem of the cluster and each output is an event of its
 /// own.
-fn events_of(unsent: &UnsentNotice, waits: Waits<'_>) -> Vec<(NotifyEvent, Option<FiringId>)> {
-    let (machine, notice, event) = (waits.machine, &unsent.notice, event(unsent, waits));
+fn events_of(
+    unsent: &UnsentNotice,
+    waits: Waits<'_>,
+    may_manage: MayManage<'_>,
+) -> Vec<(NotifyEvent, Option<FiringId>)> {
+    let (machine, notice, mut event) = (waits.machine, &unsent.notice, event(unsent, waits));
+    event.next.splice(..0, resume_step(waits, notice, may_manage));
     let newest = |all: usize| all.saturating_sub(usize::try_from(unsent.count).unwrap_or(all));
     let (texts, outputs) = (&notice.about.0.texts, &notice.about.0.outputs.0);
     match notice.kind {
@@ -188,7 +226,7 @@ pub(super) fn event(unsent: &UnsentNotice, waits: Waits<'_>) -> NotifyEvent {
         url: target.and_then(public_url),
         earlier_revision: None,
         machine: None,
-        next: resume_step(waits, notice).into_iter().chain(next_steps(notice, can_rerun)).collect(),
+        next: next_steps(notice, can_rerun),
         flapping: about.reason.is_some() && member.is_some_and(|member| member.is_flapping),
         incident: member.map(|member| id_text(member.incident)),
         description: definition.map(|it| it.about.description.to_string()).filter(|it| !it.is_empty()),
@@ -270,7 +308,12 @@ fn with_own_target(event: NotifyEvent, records: &HistoryStore, schedule: &Schedu
 }
 
 /// Names the worker of a failure if it is to blame.
-fn with_faulty_worker(mut event: NotifyEvent, machine: &Machine, schedule: &Schedule) -> NotifyEvent {
+fn with_faulty_worker(
+    mut event: NotifyEvent,
+    machine: &Machine,
+    schedule: &Schedule,
+    may_manage: MayManage<'_>,
+) -> NotifyEvent {
     if event.kind != "failed" || !event.workers.is_empty() {
         return event;
     }
@@ -279,7 +322,9 @@ fn with_faulty_worker(mut event: NotifyEvent, machine: &Machine, schedule: &Sche
     {
         let queue = schedule.definition.target.queue();
         // Otherwise a re-run can fail there again.
-        (event.failing_worker, event.worker_queue) = (Some(name.clone()), queue.map(ToString::to_string));
+        if may_manage(schedule, &name) {
+            (event.failing_worker, event.worker_queue) = (Some(name.clone()), queue.map(ToString::to_string));
+        }
         event.workers = vec![name];
     }
     event
@@ -344,7 +389,7 @@ fn public_url(target: &Target) -> Option<String> {
 }
 
 /// Returns the command that ends a wait for a paused worker.
-fn resume_step(waits: Waits<'_>, notice: &Notice) -> Option<String> {
+fn resume_step(waits: Waits<'_>, notice: &Notice, may_manage: MayManage<'_>) -> Option<String> {
     let reason = match notice.kind {
         NoticeKind::Waiting(_) => notice.about.0.reason.unwrap_or(Reason::Waiting),
         NoticeKind::Missing => notice.about.0.reason?,
@@ -352,7 +397,7 @@ fn resume_step(waits: Waits<'_>, notice: &Notice) -> Option<String> {
     };
     let schedule = waits.machine.schedule(notice.uid)?;
     Some(advice::resume_worker(
-        &waits.to_resume(schedule, reason)?,
+        &waits.to_resume(schedule, reason).filter(|worker| may_manage(schedule, worker))?,
         schedule.definition.target.queue().map(|it| &**it),
     ))
 }

@@ -8,16 +8,19 @@ use campanile_core::model::definition::{NoticeKind, NotifySettings};
 use campanile_core::model::firing::FiringId;
 use campanile_core::model::maintenance::MaintenanceKind;
 use campanile_core::model::schedule::Schedule;
-use campanile_core::primitives::format::Needs;
+use campanile_core::primitives::format::{Needs, Since};
 use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_core::query::health::{self, Condition, HealthContext, Reason};
 use campanile_core::state::incident::{Incidents, Subject};
+use campanile_core::state::notice::{About, Notice};
 use campanile_core::state::outliers::host;
-use campanile_core::state::problem::ScheduleProblem;
+use campanile_core::state::problem::{ClusterProblem, ScheduleProblem};
 
 use super::impact::WorkerImpact;
+use super::message::UnsentNotice;
 use super::{Notifier, Pace, audience, faulty_worker};
 use crate::history::HistoryStore;
+use crate::reports::health::detail;
 
 /// The state at one moment, with the ledger and the notification channels.
 #[derive(Clone, Copy)]
@@ -44,7 +47,7 @@ pub(super) struct Observation<'a> {
     /// The events that report it.
     pub(super) events: Vec<NoticeKind>,
     pub(super) is_over: bool,
-    /// True if its last run has failed, and a pause or a freeze keeps it from running again.
+    /// True if it has failed, and a pause or a freeze keeps it from running again.
     pub(super) is_failed_and_held: bool,
     /// The worker that keeps the problem open, although the job has since succeeded.
     pub(super) unrepaired_worker: Option<String>,
@@ -111,9 +114,10 @@ impl<'a> Observer<'a> {
                 seen.schedules.push(schedule);
                 seen.problem = self.machine.problems().of(uid);
                 seen.events.extend(seen.problem.iter().flat_map(|problem| &problem.events));
-                let is_resolved =
-                    seen.problem.map(|it| health::is_resolved(it, schedule, condition.as_ref()));
-                seen.is_failed_and_held = schedule.consecutive_failures > 0
+                let is_resolved = seen
+                    .problem
+                    .map(|it| health::is_resolved(self.machine, it, schedule, condition.as_ref()));
+                seen.is_failed_and_held = health::has_failed(self.machine, schedule)
                     && condition
                         .as_ref()
                         .is_some_and(|it| it.reason.is_intended() && it.reason != Reason::Ended);
@@ -222,6 +226,41 @@ impl<'a> Observer<'a> {
         self.settings(schedule).filter(|settings| seen.event_for(settings).is_some())
     }
 
+    /// Describes the present problem of a schedule as a notice, so that pages and digests have the words of an alert.
+    pub(super) fn notice(
+        self,
+        seen: &Observation<'_>,
+        schedule: &Schedule,
+        kind: NoticeKind,
+        workers: &[Arc<str>],
+    ) -> UnsentNotice {
+        let condition = seen.condition.as_ref();
+        let text = condition.map(|it| detail(self.records, self.machine, self.health(), schedule, it).into());
+        let failures = u64::from(schedule.consecutive_failures)
+            .max(self.machine.unrepaired(schedule.uid).count() as u64);
+        let notice = Notice {
+            first_at: seen.since().unwrap_or(self.now),
+            firing: seen.failure().or(condition.and_then(|condition| condition.firing)),
+            workers: Since(if seen.is_of_worker() { workers.to_vec() } else { Vec::new() }),
+            about: Since(About {
+                reason: seen.reason(),
+                texts: text.into_iter().collect(),
+                ..About::default()
+            }),
+            ..Notice::new(schedule.uid, schedule.name.clone(), kind, self.machine.applied(), self.now)
+        };
+        UnsentNotice {
+            notice: Arc::new(notice),
+            count: if kind == NoticeKind::Failed { failures.max(1) } else { 1 },
+        }
+    }
+
+    pub(super) fn cluster_notice(self, problem: &ClusterProblem) -> UnsentNotice {
+        let kind = NoticeKind::ClusterProblem(Needs);
+        let notice = Notice::about_problem(kind, problem, self.machine.applied(), problem.since);
+        UnsentNotice { notice: Arc::new(notice), count: 1 }
+    }
+
     pub(super) fn is_silenced(self, schedule: &Schedule) -> bool {
         self.machine.windows().of(MaintenanceKind::Silence, schedule, self.now).is_some()
     }
@@ -265,6 +304,8 @@ impl Observation<'_> {
         let schedule = self.schedules.first()?;
         match self.main_reason()? {
             Reason::PausedByRule | Reason::Retrying => self.condition.as_ref()?.firing,
+            // The recent results can all be those of other items.
+            Reason::Failed if self.reason() == Some(Reason::Failed) => self.condition.as_ref()?.firing,
             Reason::Failed => schedule
                 .newest_outcomes()
                 .find(|past| past.state.is_failure())

@@ -1,5 +1,5 @@
 //! Sends the notices and the pages of the replicated state while this node leads. A message has the notices for one
-//! recipient (a notification channel), or one page.
+//! recipient (a notification channel), one page, or one [digest](super::digest).
 //!
 //! ```text
 //!   notices in the state ──> group by route ──> send when due ──> remove when all have accepted
@@ -13,7 +13,7 @@
 //! Messages are sent concurrently, with permits that the namespaces share fairly ([`FairSemaphore`]). So a slow recipient
 //! delays no other.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ use campanile_core::collections::fair_share::ADMIN;
 use campanile_core::machine::Machine;
 use campanile_core::machine::command::{IncidentChange, Operation, RemoveNotices};
 use campanile_core::model::definition::NoticeKind;
-use campanile_core::primitives::format::Needs;
+use campanile_core::primitives::format::{Gate, Needs};
 use campanile_core::primitives::id::ScheduleUid;
 use campanile_core::primitives::time::Timestamp;
 use campanile_core::state::incident::{MemberStatus, Page, PageKey, PageStatus, Subject};
@@ -35,9 +35,10 @@ use futures_util::{FutureExt, StreamExt};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::audience::{self, Interest};
+use super::digest::{self, Digest, DigestKind};
 use super::message::{self, UnsentNotice, is_end};
 use super::pace::CHECKS;
-use super::{Notifier, Recipient, SendError, Sender, commands, paging, refusals};
+use super::{ImpactCache, Notifier, Observer, Recipient, SendError, Sender, commands, paging, refusals};
 use crate::clock::Clock;
 use crate::cluster::leadership::{LeaderHandle, LeaderTask};
 use crate::dispatch::response_verdict::not_before;
@@ -66,6 +67,8 @@ pub(crate) struct NotificationTask<O> {
     sending: FuturesUnordered<BoxFuture<'static, (Message, Result<(), SendError>)>>,
     /// Number of events that the state had to drop when it was last checked.
     dropped: u64,
+    /// When to look for digests next.
+    digests_at: Instant,
 }
 
 /// The notices that share messages: all alerts for a recipient, or the output of one schedule for it.
@@ -87,25 +90,30 @@ struct RouteState {
     repeat_at: Option<Instant>,
     /// The end of the backoff after a failed message.
     retry_at: Option<Instant>,
+    /// The earliest time of the next digest.
+    digest_at: Option<Instant>,
     /// Number of failed messages in a row.
     failures: u32,
     /// Whether a message is on its way.
     is_sending: bool,
 }
 
-/// The notices for one route, or else a page.
+/// The notices for one route, or else a page or a digest.
 struct Message {
     /// The namespace that its permit is charged to: that of its first schedule.
     namespace: Arc<str>,
     route: Route,
     unsent: Vec<UnsentNotice>,
     page: Option<(PageKey, Page)>,
+    digest: Option<Digest>,
 }
 
 /// Notices by what happens to them next.
 #[derive(Default)]
 struct Outbox {
     unsent: BTreeMap<Route, Vec<UnsentNotice>>,
+    /// The schedules with the start of a problem that must wait.
+    waiting: BTreeSet<ScheduleUid>,
     /// Accepted by all recipients.
     done: Vec<ReportedNotice>,
 }
@@ -117,7 +125,18 @@ impl<O: LeaderHandle> NotificationTask<O> {
         let dropped = state.notices().dropped();
         let (routes, permits, sending) =
             (BTreeMap::new(), FairSemaphore::new(MAX_CONCURRENT), FuturesUnordered::new());
-        Self { leader_handle, clock, notifier, sender, metrics, routes, permits, sending, dropped }
+        Self {
+            leader_handle,
+            clock,
+            notifier,
+            sender,
+            metrics,
+            routes,
+            permits,
+            sending,
+            dropped,
+            digests_at: Instant::now(),
+        }
     }
 }
 
@@ -125,13 +144,16 @@ impl<O: LeaderHandle> LeaderTask for NotificationTask<O> {
     async fn step(&mut self) {
         let view = self.leader_handle.state();
         self.report_dropped(&view);
-        if !view.notices().is_empty() {
-            let now = self.clock.now().max(view.clock());
-            let outbox = run_blocking(|| self.group(&view, now));
-            self.remove(outbox.done).await;
-            for message in self.due(outbox.unsent, now) {
-                self.send(&view, message);
-            }
+        let now = self.clock.now().max(view.clock());
+        let outbox = if view.notices().is_empty() {
+            Outbox::default()
+        } else {
+            run_blocking(|| self.group(&view, now))
+        };
+        let digests = self.digests(&view, &outbox, now);
+        self.remove(outbox.done).await;
+        for message in self.due(outbox.unsent, now).into_iter().chain(digests) {
+            self.send(&view, message);
         }
         let has_pages = self.send_pages(&view);
         let next_check = Instant::now() + runtime::poll_interval(self.notifier.pace.poll);
@@ -142,6 +164,11 @@ impl<O: LeaderHandle> LeaderTask for NotificationTask<O> {
             for body in commands(&changes) {
                 is_recorded &=
                     self.leader_handle.propose(self.clock.now(), move |_, _| Some(body)).await.is_ok();
+            }
+            if !is_recorded {
+                // Without its receipts, the recipient would get the same news again and again.
+                self.routes.entry(message.route.clone()).or_default().digest_at =
+                    Some(Instant::now() + self.notifier.pace.gap);
             }
             // The commit has shown that there is a leader, so a node that has paged for the lack of one is only cut off.
             if is_sent && is_recorded && pages_for_lost_node(&view, &message) {
@@ -154,7 +181,7 @@ impl<O: LeaderHandle> LeaderTask for NotificationTask<O> {
         }
         sleep_until(next_check).await;
         if view.notices().is_empty() && !has_pages && self.sending.is_empty() {
-            self.leader_handle.wait_applied(view.applied()).await;
+            let _ = timeout_at(self.digests_at, self.leader_handle.wait_applied(view.applied())).await;
         }
     }
 }
@@ -184,7 +211,11 @@ impl<O: LeaderHandle> NotificationTask<O> {
             state.is_needed()
         });
         let mut outbox = Outbox::default();
-        for notice in notices.iter().filter(|notice| !self.must_wait(view, notice, now)) {
+        for notice in notices.iter() {
+            if self.must_wait(view, notice, now) {
+                outbox.waiting.extend((!is_end(notice.kind)).then_some(notice.uid));
+                continue;
+            }
             let mut is_done = true;
             for (recipient, interest) in self.recipients_of(view, notice) {
                 let output_of = Some(notice.uid).filter(|_| notice.kind == NoticeKind::Output(Needs));
@@ -211,6 +242,47 @@ impl<O: LeaderHandle> NotificationTask<O> {
             }
         }
         outbox
+    }
+
+    /// Returns the digests to send now. Looks as often as the leader checks for problems.
+    fn digests(&mut self, view: &Machine, outbox: &Outbox, now: Timestamp) -> Vec<Message> {
+        if Instant::now() < self.digests_at {
+            return Vec::new();
+        }
+        self.digests_at = Instant::now() + self.notifier.pace.check_interval();
+        // With a clock that is ahead, every problem would look a day old.
+        if !view.format_level().has(Gate::Receipts) || !self.leader_handle.clock_is_trusted(self.clock.now())
+        {
+            return Vec::new();
+        }
+        let route = |recipient: &Recipient| Route { recipient: recipient.clone(), output_of: None };
+        let is_ready = |recipient: &Recipient| {
+            self.routes
+                .get(&route(recipient))
+                .is_none_or(|state| state.is_ready() && has_passed(state.digest_at))
+        };
+        let unsent =
+            outbox.unsent.iter().flat_map(|(route, all)| all.iter().map(move |it| (route, &it.notice)));
+        let coming: BTreeSet<_> =
+            unsent.filter(|(_, it)| !is_end(it.kind)).map(|(route, it)| (&route.recipient, it.uid)).collect();
+        let is_coming = |to: &Recipient, uid| outbox.waiting.contains(&uid) || coming.contains(&(to, uid));
+        let (records, impact) = (&self.sender.records, &ImpactCache::new());
+        let observer = Observer { machine: view, records, notifier: Some(&self.notifier), now, impact };
+        let digests = run_blocking(|| digest::plan(observer, &self.notifier, is_ready, is_coming));
+        let message = |(recipient, digest): (Recipient, Digest)| {
+            let namespace = match &digest.kind {
+                DigestKind::Report(Some(namespace), _) => Arc::clone(namespace),
+                _ => namespace_of(&digest.notices),
+            };
+            Message {
+                namespace,
+                route: route(&recipient),
+                unsent: Vec::new(),
+                page: None,
+                digest: Some(digest),
+            }
+        };
+        digests.into_iter().map(message).collect()
     }
 
     /// Returns true for a notice in a silence, and for the recovery of a problem that has returned or is likely to.
@@ -289,14 +361,16 @@ impl<O: LeaderHandle> NotificationTask<O> {
         };
         let mut due: Vec<_> = unsent.into_iter().filter(|(route, unsent)| is_due(route, unsent)).collect();
         due.sort_by_key(|(route, unsent)| (state_of(route).failures, oldest(unsent)));
-        let by_namespace = due.into_iter().map(|(route, unsent)| {
-            let first = &unsent[0].notice;
-            let namespace = if first.uid == Notice::CLUSTER { ADMIN } else { first.schedule.namespace() };
-            (Arc::<str>::from(namespace), (route, unsent))
-        });
+        let by_namespace = due.into_iter().map(|(route, unsent)| (namespace_of(&unsent), (route, unsent)));
         let round_robin = self.permits.round_robin(by_namespace).into_iter();
         round_robin
-            .map(|(namespace, (route, unsent))| Message { namespace, route, unsent, page: None })
+            .map(|(namespace, (route, unsent))| Message {
+                namespace,
+                route,
+                unsent,
+                page: None,
+                digest: None,
+            })
             .collect()
     }
 
@@ -319,16 +393,23 @@ impl<O: LeaderHandle> NotificationTask<O> {
                 let namespace = view.schedule(page.schedule).map_or(ADMIN, |it| it.name.namespace()).into();
                 self.send(
                     view,
-                    Message { namespace, route, unsent: Vec::new(), page: Some((*key, (*page).clone())) },
+                    Message {
+                        namespace,
+                        route,
+                        unsent: Vec::new(),
+                        page: Some((*key, (*page).clone())),
+                        digest: None,
+                    },
                 );
             }
         }
         !next.is_empty()
     }
 
-    /// Starts to send a message, if its namespace can get a permit.
+    /// Starts to send a message, if its route is free and its namespace can get a permit.
     fn send(&mut self, view: &Arc<Machine>, mut message: Message) {
-        if self.permits.available(&message.namespace) == 0 {
+        let is_busy = self.routes.get(&message.route).is_some_and(|state| state.is_sending);
+        if is_busy || self.permits.available(&message.namespace) == 0 {
             return;
         }
         self.permits.acquire(&message.namespace);
@@ -337,11 +418,13 @@ impl<O: LeaderHandle> NotificationTask<O> {
             let mut ends = 0..MAX_RESOLVES;
             message.unsent.retain(|it| !is_end(it.notice.kind) || ends.next().is_some());
         }
-        let (sender, view) = (self.sender.clone(), Arc::clone(view));
+        let (sender, view, now) = (self.sender.clone(), Arc::clone(view), self.clock.now());
         let sent = async move {
-            let result = match &message.page {
-                Some((_, page)) => sender.send_page(&message.route.recipient, page).await,
-                None => sender.send(view, &message.route.recipient, &message.unsent).await,
+            let recipient = &message.route.recipient;
+            let result = match (&message.page, &message.digest) {
+                (Some((_, page)), _) => sender.send_page(recipient, page).await,
+                (None, Some(digest)) => sender.send_digest(view, recipient, digest.clone(), now).await,
+                (None, None) => sender.send(view, recipient, &message.unsent).await,
             };
             (message, result)
         };
@@ -356,7 +439,7 @@ impl<O: LeaderHandle> NotificationTask<O> {
         result: Result<(), SendError>,
         now: Timestamp,
     ) -> Vec<IncidentChange> {
-        let (Message { namespace, route, unsent, page }, pace) = (message, self.notifier.pace);
+        let (Message { namespace, route, unsent, page, digest }, pace) = (message, self.notifier.pace);
         let view = self.leader_handle.state();
         let mut changes = Vec::new();
         self.permits.release(namespace);
@@ -364,7 +447,13 @@ impl<O: LeaderHandle> NotificationTask<O> {
         state.is_sending = false;
         let outcome = match result {
             Ok(()) => {
+                if view.format_level().has(Gate::Receipts) && !matches!(recipient, Recipient::PagerDuty(_)) {
+                    let topics = unsent.iter().flat_map(|it| digest::topics_of(&view, &it.notice));
+                    let topics = topics.chain(digest.iter().flat_map(|it| it.topics.clone()));
+                    changes.extend(topics.map(|topic| digest::receipt(topic, recipient.id(), Some(now))));
+                }
                 changes.extend(refusals::ended(&view, recipient));
+                state.digest_at = Some(Instant::now() + pace.check_interval());
                 NotificationResult::Sent
             }
             Err(SendError { why: error, is_permanent, retry_after }) => {
@@ -377,6 +466,7 @@ impl<O: LeaderHandle> NotificationTask<O> {
                 let is_old = due_since.is_some_and(|first| now.since(first) >= pace.give_up);
                 let is_over = is_permanent || (is_old && state.failures >= MIN_RETRIES);
                 if is_over {
+                    state.digest_at = Some(Instant::now() + pace.gap);
                     tracing::error!(%recipient, error, notices = unsent.len(), "giving up on a notification");
                 } else if state.failures == 0 {
                     tracing::warn!(%recipient, error, "cannot send a notification; retrying");
@@ -387,8 +477,13 @@ impl<O: LeaderHandle> NotificationTask<O> {
                     let paged = page
                         .iter()
                         .map(|(_, page)| view.schedule(page.schedule).map(|it| (it.uid, &it.name)));
-                    let mut about =
-                        paged.chain(unsent.iter().map(|it| Some((it.notice.uid, &it.notice.schedule))));
+                    let notices = unsent.iter().chain(digest.iter().flat_map(|it| &it.notices));
+                    let listed = notices.map(|it| Some((it.notice.uid, &it.notice.schedule)));
+                    // A report names no schedule, so any one of its namespace stands for it.
+                    let of_report = digest
+                        .iter()
+                        .map(|_| view.in_namespace(namespace).next().map(|it| (it.uid, &it.name)));
+                    let mut about = paged.chain(listed).chain(of_report);
                     changes.extend(
                         about.find_map(|it| {
                             refusals::begun(&self.notifier, &view, recipient, it, &error, now)
@@ -440,7 +535,10 @@ impl<O: LeaderHandle> NotificationTask<O> {
 impl RouteState {
     /// Returns false if this state is equivalent to the default, so that it can be dropped.
     fn is_needed(&self) -> bool {
-        !self.is_ready() || !has_passed(self.repeat_at) || self.failures > 0 || !self.accepted.is_empty()
+        !self.is_ready()
+            || !has_passed(self.repeat_at.max(self.digest_at))
+            || self.failures > 0
+            || !self.accepted.is_empty()
     }
 
     /// Returns true if the route can get a message now.
@@ -470,6 +568,12 @@ fn pages_for_lost_node(view: &Machine, message: &Message) -> bool {
     };
     matches!(message.route.recipient, Recipient::PagerDuty(_))
         && started.flat_map(|it| it.notice.about.0.texts.clone()).any(is_about_lost_node)
+}
+
+/// Returns the namespace that the permit of a message is charged to.
+fn namespace_of(unsent: &[UnsentNotice]) -> Arc<str> {
+    let first = unsent.first().map(|it| &it.notice).filter(|it| it.uid != Notice::CLUSTER);
+    first.map_or(ADMIN, |notice| notice.schedule.namespace()).into()
 }
 
 fn has_passed(at: Option<Instant>) -> bool {

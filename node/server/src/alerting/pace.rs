@@ -22,6 +22,8 @@ pub struct Pace {
     /// An open page is triggered again after this time. It is less than an hour, so that a page that someone has resolved in
     /// PagerDuty is back within one.
     pub page_repeat: Span,
+    /// Mail and chat channels are reminded of an open problem after this time.
+    pub reminder: Span,
     /// The initial backoff after a failed message. It doubles with each failure in a row, up to `gap`.
     pub retry: Duration,
     /// The time between two checks.
@@ -42,6 +44,7 @@ impl Default for Pace {
             group_wait: Span::from_secs(15),
             gap: Duration::from_secs(300),
             page_repeat: Span::from_secs(59 * 60),
+            reminder: Span::from_secs(24 * 60 * 60),
             retry: Duration::from_secs(10),
             poll: Duration::from_secs(1),
             give_up: Span::from_secs(24 * 60 * 60),
@@ -52,6 +55,11 @@ impl Default for Pace {
 }
 
 impl Pace {
+    /// Returns the time between two checks for problems.
+    pub(super) const fn check_interval(self) -> Duration {
+        Duration::from_millis(self.grace_period.as_millis() / CHECKS)
+    }
+
     /// Returns the default, or shorter durations if the environment requests them for a test.
     pub(super) fn from_environment() -> Self {
         let factor = std::env::var(VARIABLE)
@@ -72,6 +80,7 @@ impl Pace {
             group_wait: span(self.group_wait),
             gap: self.gap / factor,
             page_repeat: span(self.page_repeat),
+            reminder: span(self.reminder),
             retry: self.retry / factor,
             poll: self.poll / factor,
             give_up: self.give_up,

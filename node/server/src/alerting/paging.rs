@@ -16,13 +16,12 @@ use campanile_core::model::schedule::Schedule;
 use campanile_core::primitives::format::{Needs, Since};
 use campanile_core::primitives::time::Timestamp;
 use campanile_core::state::incident::{MemberStatus, Page, PageKey, PageStatus, Subject};
-use campanile_core::state::notice::{About, MAX_NAMED_WORKERS, Notice};
+use campanile_core::state::notice::MAX_NAMED_WORKERS;
 use campanile_core::state::problem::ClusterProblem;
 
 use super::message::{self, UnsentNotice};
 use super::observation::{Observation, Observer};
 use super::{Notifier, Recipient, audience, cluster_incident, has_pages, id_text, pagerduty};
-use crate::reports::health::detail;
 
 /// Maximum number of unsent triggers of one service, which accepts about 120 requests a minute. Others follow later.
 const MAX_UNSENT: usize = 10;
@@ -103,15 +102,7 @@ pub(super) fn plan(observer: Observer<'_>, notifier: &Notifier) -> Vec<IncidentC
             it.status == PageStatus::Open && is_overdue(it.triggered_at.0)
         });
         if is_due && has_room(key.1) {
-            let kind = NoticeKind::ClusterProblem(Needs);
-            let notice = Notice::about_problem(kind, problem, observer.machine.applied(), problem.since);
-            let page = new_page(
-                observer,
-                notifier,
-                settings,
-                &[UnsentNotice { notice: Arc::new(notice), count: 1 }],
-                true,
-            );
+            let page = new_page(observer, notifier, settings, &[observer.cluster_notice(problem)], true);
             changes.extend(if sent.is_some() {
                 repeat(key, page)
             } else {
@@ -259,7 +250,7 @@ impl Wanted<'_> {
     fn notices(&self, observer: Observer<'_>) -> Vec<UnsentNotice> {
         let stops_jobs = self.stops_jobs();
         let shown = self.affected.iter().filter(|it| it.lacks_worker || !stops_jobs);
-        shown.map(|affected| notice(observer, affected, &self.workers)).collect()
+        shown.map(|it| observer.notice(it.seen, it.schedule, it.kind, &self.workers)).collect()
     }
 }
 
@@ -271,7 +262,11 @@ fn new_page(
     notices: &[UnsentNotice],
     stops_jobs: bool,
 ) -> Page {
-    let events = message::events(notices, observer.records, observer.machine);
+    let is_for_team = notifier
+        .recipients(observer.machine, [settings])
+        .iter()
+        .any(|it| notifier.is_of_team(observer.machine, it));
+    let events = message::events(notices, observer.records, observer.machine, is_for_team);
     let payload = pagerduty::payload(&notifier.cluster, &events, stops_jobs);
     let mut settings = settings.clone();
     settings
@@ -284,21 +279,4 @@ fn new_page(
         status: PageStatus::Triggering(payload.to_string().into()),
         triggered_at: Since(observer.now),
     }
-}
-
-/// Describes the present problem of a schedule as a notice, so that a page has the same words as a message.
-fn notice(observer: Observer<'_>, affected: &Affected<'_>, workers: &[Arc<str>]) -> UnsentNotice {
-    let &Affected { seen, schedule, kind, .. } = affected;
-    let condition = seen.condition.as_ref();
-    let text = condition.map(|condition| {
-        detail(observer.records, observer.machine, observer.health(), schedule, condition).into()
-    });
-    let count = if kind == NoticeKind::Failed { schedule.consecutive_failures.max(1).into() } else { 1 };
-    let notice = Notice {
-        firing: seen.failure().or(condition.and_then(|condition| condition.firing)),
-        workers: Since(if seen.is_of_worker() { workers.to_vec() } else { Vec::new() }),
-        about: Since(About { reason: seen.reason(), texts: text.into_iter().collect(), ..About::default() }),
-        ..Notice::new(schedule.uid, schedule.name.clone(), kind, observer.machine.applied(), observer.now)
-    };
-    UnsentNotice { notice: Arc::new(notice), count }
 }

@@ -4,7 +4,6 @@
 //! The state machine turns each difference into one notice. So a problem is reported once, also across a failover.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use campanile_core::machine::command::{IncidentChange, OpenProblem, Operation, UpdateProblems};
 use campanile_core::model::definition::NoticeKind;
@@ -18,8 +17,7 @@ use campanile_raft::runtime::run_blocking;
 use tokio::time::sleep;
 
 use super::observation::{ImpactCache, Observation, Observer};
-use super::pace::CHECKS;
-use super::{Sender, audience, incidents, paging, refusals};
+use super::{Sender, audience, digest, id_text, incidents, paging, refusals};
 use crate::clock::Clock;
 use crate::cluster::leadership::{LeaderHandle, LeaderTask};
 use crate::cluster::presence::LIVE_FOR;
@@ -43,7 +41,7 @@ pub(crate) struct ProblemTask<O> {
 
 impl<O: LeaderHandle> LeaderTask for ProblemTask<O> {
     async fn step(&mut self) {
-        sleep(Duration::from_millis(self.sender.notifier.pace.grace_period.as_millis() / CHECKS)).await;
+        sleep(self.sender.notifier.pace.check_interval()).await;
         // With a clock that is ahead, all work would look overdue. The cluster reports that clock instead.
         if !self.leader_handle.clock_is_trusted(self.clock.now()) {
             return self.suspects.clear();
@@ -53,6 +51,7 @@ impl<O: LeaderHandle> LeaderTask for ProblemTask<O> {
         self.commit(|task, observer| {
             let mut changes = paging::plan(observer, &task.sender.notifier);
             changes.extend(refusals::unset(&task.sender.notifier, observer.machine));
+            changes.extend(digest::expired(observer.machine, observer.now));
             super::commands(&changes)
         })
         .await;
@@ -83,7 +82,15 @@ impl<O: LeaderHandle> ProblemTask<O> {
         let earlier = std::mem::take(&mut self.suspects);
         let mut update = UpdateProblems::default();
         let mut changes = Vec::new();
+        let open = observer.stored().members.values().filter(|member| member.status.is_open());
+        let mut known: BTreeSet<_> = open.map(|member| member.incident).collect();
         for (seen, member) in incidents::group(observer) {
+            if member.status.is_open() {
+                let is_new = known.insert(member.incident);
+                if is_new {
+                    log_incident(&seen, &member);
+                }
+            }
             self.plan_problem(observer, &seen, &member, &earlier, &mut update);
             let is_needed = member.status != MemberStatus::Resolved || observer.now < member.stable_at;
             let to = is_needed.then_some(member);
@@ -171,6 +178,20 @@ impl<O: LeaderHandle> ProblemTask<O> {
             None => state.roster().is_reported(schedule.uid),
         }
     }
+}
+
+/// Leaves a trace for a cluster without a channel that works. The error of a job stays out of the log, which has other readers.
+fn log_incident(seen: &Observation<'_>, member: &Member) {
+    let worker = seen.subject.worker().map(|name| &**name);
+    let schedule = seen.schedules.first().filter(|_| worker.is_none()).map(|it| it.name.as_str());
+    let reason = seen.main_reason().map(Reason::as_str);
+    tracing::warn!(
+        incident = id_text(member.incident),
+        schedule,
+        worker,
+        reason,
+        "a new incident; see `campanile status`"
+    );
 }
 
 /// Returns true if a condition has lasted long enough for an alert. Some reasons need no grace period; they are still

@@ -4,20 +4,23 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use campanile_api::notify::NotifyEvent;
+use campanile_api::notify::{NotifyEvent, NotifyMessage};
 use campanile_api::output::is_cut;
 use campanile_core::machine::Machine;
 use campanile_core::model::firing::FiringId;
+use campanile_core::primitives::time::Timestamp;
+use campanile_core::query::health::HealthContext;
 use campanile_core::state::incident::{Page, PageStatus};
 use campanile_core::state::notice::Notice;
 use campanile_raft::runtime;
 use futures_util::future::BoxFuture;
 use tokio::time::timeout;
 
-use super::has_pages;
+use super::digest::{Digest, DigestKind};
 use super::message::{self, UnsentNotice, is_end};
-use super::{Notifier, Recipient, SendError, pagerduty};
-use crate::history::HistoryStore;
+use super::{Notifier, Recipient, SendError, has_pages, pagerduty, weekly_report};
+use crate::history::{HistoryStore, NamespaceFilter};
+use crate::reports::period::{self, Selection};
 
 /// Maximum time for one message.
 const SEND_TIMEOUT: Duration = Duration::from_secs(30);
@@ -86,24 +89,74 @@ impl Sender {
         unsent: &[UnsentNotice],
     ) -> Result<(), SendError> {
         let ends_overflow = self.ends_overflow(&view, recipient, unsent);
-        let (records, notices) = (self.records.clone(), unsent.to_vec());
-        let events = runtime::blocking(move || message::events(&notices, &records, &view));
-        let mut events = events.await.map_err(|error| error.to_string())?;
-        if events.is_empty() {
+        let composed = self.compose(view, recipient, unsent).await?;
+        if composed.events.is_empty() {
             return Ok(());
         }
-        // If the node with the output hangs, send the message with only the last lines.
-        let _ = timeout(SEND_TIMEOUT, self.complete_outputs(&mut events)).await;
-        let (cluster, notices, max_events) =
-            (self.notifier.cluster.clone(), unsent.to_vec(), recipient.max_events());
-        let composed = runtime::blocking(move || message::compose(&cluster, &notices, events, max_events));
-        let composed = composed.await.map_err(|error| error.to_string())?;
         in_time(self.notifier.send(recipient, &composed)).await?;
         if ends_overflow {
             let resolve = pagerduty::resolve(&pagerduty::key(&self.notifier.cluster, pagerduty::OVERFLOW));
             in_time(self.notifier.page(recipient, vec![resolve])).await?;
         }
         Ok(())
+    }
+
+    pub(super) async fn send_digest(
+        &self,
+        view: Arc<Machine>,
+        recipient: &Recipient,
+        digest: Digest,
+        now: Timestamp,
+    ) -> Result<(), SendError> {
+        let composed = self.compose(Arc::clone(&view), recipient, &digest.notices).await?;
+        let (subject, notes) = match digest.kind {
+            DigestKind::Unheard => (format!("Still open: {}", composed.subject), Vec::new()),
+            DigestKind::Reminder(mut notes) => {
+                notes.insert(
+                    0,
+                    "This reminder is sent daily until these problems are resolved or dismissed.".into(),
+                );
+                (format!("Reminder: {}", composed.subject), notes)
+            }
+            DigestKind::Report(namespace, week) => {
+                let (records, grace_period) = (self.records.clone(), self.notifier.pace.grace_period);
+                let namespaces = namespace.as_deref().map(NamespaceFilter::only).unwrap_or_default();
+                let report = runtime::blocking(move || {
+                    let context = HealthContext { state: &view, now, grace_period };
+                    period::report(
+                        &records,
+                        &view,
+                        context,
+                        &week,
+                        &Selection { namespaces, labels: Vec::new() },
+                    )
+                });
+                let report =
+                    report.await.map_err(|error| error.to_string())?.map_err(|problem| problem.detail)?;
+                let namespace = namespace.as_deref();
+                (weekly_report::subject(&report, namespace), weekly_report::lines(&report, namespace))
+            }
+        };
+        in_time(self.notifier.send(recipient, &message::with_notes(composed, digest.id, subject, notes)))
+            .await
+    }
+
+    async fn compose(
+        &self,
+        view: Arc<Machine>,
+        recipient: &Recipient,
+        unsent: &[UnsentNotice],
+    ) -> Result<NotifyMessage, String> {
+        let (records, notices) = (self.records.clone(), unsent.to_vec());
+        let is_for_team = self.notifier.is_of_team(&view, recipient);
+        let events = runtime::blocking(move || message::events(&notices, &records, &view, is_for_team));
+        let mut events = events.await.map_err(|error| error.to_string())?;
+        // If the node with the output hangs, send the message with only the last lines.
+        let _ = timeout(SEND_TIMEOUT, self.complete_outputs(&mut events)).await;
+        let (cluster, notices, max_events) =
+            (self.notifier.cluster.clone(), unsent.to_vec(), recipient.max_events());
+        let composed = runtime::blocking(move || message::compose(&cluster, &notices, events, max_events));
+        composed.await.map_err(|error| error.to_string())
     }
 
     /// Replaces the last lines, which are all that the ledger has, with the complete outputs.

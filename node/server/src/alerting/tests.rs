@@ -1,6 +1,7 @@
 //! Tests the rules of incidents, one by one and in a whole [`week`], also with people [`on_call`].
 #![allow(clippy::unwrap_used, clippy::print_stderr)]
 
+mod channels;
 mod on_call;
 mod pager;
 mod site;

@@ -250,6 +250,9 @@ fn describe<'a>(observer: Observer<'a>, visible: &NamespaceFilter, members: &Mem
     if !is_root && seen.reason() == Some(Reason::Failed) && !may_have_run {
         incident.next.push(advice::rerun(&incident.id, affected.iter().map(|it| it.name.as_str())));
     }
+    if is_root && observer.machine.dead_letters().unrepaired(schedule.uid).next().is_some() {
+        incident.next.push(format!("campanile dead-letter ls --schedule {}", schedule.name));
+    }
     let may_manage = |schedule: &Schedule, name: &str| {
         let waits = observer.records.waits(observer.machine, observer.now);
         schedule.definition.target.queue().is_some_and(|queue| waits.may_manage(visible, queue, name))

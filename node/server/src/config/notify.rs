@@ -68,10 +68,13 @@ pub struct NotifyRule {
     /// Failures are reported from this number in a row on.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub after_failures: Option<u32>,
+    /// Whether the channels get a report each Monday.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub weekly_report: bool,
     /// E-mail addresses.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub email: Vec<String>,
-    /// The URL of a Slack incoming webhook.
+    /// The URL of a chat, such as an incoming webhook of Slack.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub slack: Option<String>,
     /// File with the Slack URL. It overrides `slack`.
@@ -109,6 +112,7 @@ impl NotifyRule {
             pagerduty: text(&self.pagerduty_secret, &self.pagerduty),
             webhook: self.webhook.clone(),
             after_failures: self.after_failures,
+            weekly_report: self.weekly_report,
             ..Notify::default()
         };
         // A struct of strings and lists always serializes.

@@ -38,6 +38,7 @@ impl Attempt {
             return self.abort(&context).await;
         };
         context.metrics.record_attempt(report.result);
+        context.metrics.record_duration(&report, context.clock.now());
         self.ready.permit.set_result(host);
         if host == RequestResult::NoResponse && context.cluster.status().nodes.len() > 1 {
             context.limiter.note_unanswered(self.ready.firing.id, self.lease.attempt);

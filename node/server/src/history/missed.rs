@@ -132,6 +132,25 @@ struct UnstartedRun {
 }
 
 impl UnstartedRun {
+    const fn of_firing(id: FiringId, ended_at: Timestamp, reason: &'static str) -> Self {
+        Self {
+            id,
+            from: id.scheduled_at,
+            count: 1,
+            ended_at,
+            reason,
+            fired: true,
+            rerun: false,
+            worker: None,
+        }
+    }
+
+    fn of_skips(row: &EventRow) -> Option<Self> {
+        let Event::Skipped { uid, reason, from, to, count, .. } = row.event else { return None };
+        let last = FiringId { uid, scheduled_at: to, run: RerunNumber(0) };
+        Some(Self { from, count, fired: false, ..Self::of_firing(last, row.at, reason.as_str()) })
+    }
+
     /// Returns true if it overlaps the time range of the filter.
     fn is_in_range(&self, filter: &FiringFilter) -> bool {
         filter.after.is_none_or(|after| self.id.scheduled_at > after)
@@ -227,16 +246,7 @@ impl Search {
 
     fn add(&mut self, row: &EventRow) {
         match &row.event {
-            Event::Skipped { uid, reason, from, to, count, .. } => self.runs.push(UnstartedRun {
-                id: FiringId { uid: *uid, scheduled_at: *to, run: RerunNumber(0) },
-                from: *from,
-                count: *count,
-                ended_at: row.at,
-                reason: reason.as_str(),
-                fired: false,
-                rerun: false,
-                worker: None,
-            }),
+            Event::Skipped { .. } => self.runs.extend(UnstartedRun::of_skips(row)),
             Event::AttemptEnded { firing, attempt, outcome: AfterAttempt::End { state, .. }, .. }
                 if attempt.0 == 0 =>
             {
@@ -293,14 +303,9 @@ impl Search {
             (FiringKind::Scheduled | FiringKind::CatchUp, Some((ended_at, reason))) => {
                 let rerun = self.reruns.contains(&key);
                 self.runs.push(UnstartedRun {
-                    id,
-                    from: id.scheduled_at,
-                    count: 1,
-                    ended_at,
-                    reason,
-                    fired: true,
                     rerun,
                     worker: key.1,
+                    ..UnstartedRun::of_firing(id, ended_at, reason)
                 });
             }
             _ => {}
@@ -323,23 +328,21 @@ impl Search {
 
 /// The freezes and the pauses of queues, each with the time in which it was in effect.
 #[derive(Default)]
-struct PastHolds {
+pub(super) struct PastHolds {
     freezes: Vec<(Arc<Maintenance>, Range<Timestamp>)>,
     queue_pauses: BTreeMap<Arc<str>, Vec<Range<Timestamp>>>,
 }
 
 impl PastHolds {
     /// The rows provide the holds that were deleted or replaced, and the state those that are older than the rows.
-    fn new(machine: &Machine, newest_first: &[EventRow]) -> Self {
+    pub(super) fn new(machine: &Machine, newest_first: &[EventRow]) -> Self {
         let mut holds = Self::default();
         for row in newest_first.iter().rev() {
             holds.apply(row);
         }
-        for freeze in machine.windows().iter().filter(|window| window.kind == MaintenanceKind::Freeze) {
+        for freeze in machine.windows().iter().filter(|window| is_planned_freeze(window)) {
             holds.freezes.push((freeze.clone(), freeze.from..freeze.until));
         }
-        // The hold after a restore reaches back to the backup, so it covers an outage that nobody planned.
-        holds.freezes.retain(|(freeze, _)| &*freeze.updated_by != BY_RESTORE);
         for (name, queue) in machine.queues() {
             if let Some(pause) = &queue.paused {
                 holds.pauses_of(name).push(pause.at..Timestamp::NEVER);
@@ -348,13 +351,28 @@ impl PastHolds {
         holds
     }
 
-    fn apply(&mut self, row: &EventRow) {
+    /// Returns true if a row skips runs that a user did not want to start.
+    pub(super) fn is_intended_skip(&self, machine: &Machine, row: &EventRow) -> bool {
+        let run = match &row.event {
+            Event::AttemptEnded { firing, outcome, .. } => {
+                outcome.skip_reason().map(|reason| UnstartedRun::of_firing(*firing, row.at, reason.as_str()))
+            }
+            _ => UnstartedRun::of_skips(row),
+        };
+        run.is_some_and(|run| {
+            let schedule = machine.schedule(run.id.uid).map(|schedule| &**schedule);
+            let namespace = schedule.map_or("", |schedule| schedule.name.namespace());
+            INTENDED.contains(&run.hold(|at| self.at(namespace, schedule, at)).unwrap_or(run.reason))
+        })
+    }
+
+    pub(super) fn apply(&mut self, row: &EventRow) {
         match &row.event {
-            Event::MaintenancePut { window, .. } => {
+            Event::MaintenancePut { window, .. } if is_planned_freeze(window) => {
                 self.end_freeze(&window.name, row.at);
                 self.freezes.push((window.clone(), window.from..window.until));
             }
-            Event::MaintenanceDeleted { window, .. } => {
+            Event::MaintenanceDeleted { window, .. } if is_planned_freeze(window) => {
                 self.end_freeze(&window.name, row.at);
                 self.freezes.push((window.clone(), window.from..window.until.min(row.at)));
             }
@@ -403,4 +421,9 @@ impl PastHolds {
         let pauses = self.queue_pauses.get(schedule?.definition.target.limiting_queue()?)?;
         pauses.iter().any(|time| time.contains(&at)).then_some("queue_paused")
     }
+}
+
+/// The hold after a restore reaches back to the backup, so it covers an outage that nobody planned.
+fn is_planned_freeze(window: &Maintenance) -> bool {
+    window.kind == MaintenanceKind::Freeze && &*window.updated_by != BY_RESTORE
 }

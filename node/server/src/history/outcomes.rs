@@ -73,7 +73,7 @@ pub(crate) struct ScanProgress {
 }
 
 impl OutcomeEvent {
-    fn from_row(row: &CoreRow) -> Option<Self> {
+    pub(super) fn from_row(row: &CoreRow) -> Option<Self> {
         Some(match &row.event {
             Event::Fired { firing, kind, .. } => {
                 Self::Fired { firing: *firing, kind: *kind, lateness: row.at.since(firing.scheduled_at) }

@@ -115,6 +115,7 @@ const RULES: &[(&str, Needs, Area)] = &[
     ("GET /v1/timers", Needs::Read, Area::Filtered),
     ("GET /v1/overview", Needs::Read, Area::Filtered),
     ("GET /v1/stats", Needs::Read, Area::Filtered),
+    ("GET /v1/stats/schedules", Needs::Read, Area::Filtered),
     ("GET /v1/missed", Needs::Read, Area::Filtered),
     ("GET /v1/ledger", Needs::Read, Area::Filtered),
     ("GET /v1/ledger/stream", Needs::Read, Area::Filtered),

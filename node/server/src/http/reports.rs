@@ -10,7 +10,7 @@ use campanile_api::outage::Outage;
 use campanile_api::overview::Overview;
 use campanile_api::page::Page;
 use campanile_api::problem::Problem;
-use campanile_api::stats::Stats;
+use campanile_api::stats::{Report, Stats};
 use campanile_api::timeline::{DEFAULT_BUCKETS, MAX_BUCKETS, Timeline};
 use campanile_api::upcoming::Upcoming;
 use campanile_core::model::definition::ScheduleName;
@@ -26,11 +26,13 @@ use crate::auth::Principal;
 use crate::history::{FiringFilter, NamespaceFilter};
 use crate::reports::PlannedFreeze;
 use crate::reports::outages::OutageFilter;
+use crate::reports::period::{self, Selection};
 use crate::reports::schedule_lookup::{has_labels, schedule_not_found};
 use crate::reports::timeline::TimeRangeQuery;
 use crate::service::Consistency;
 
 const DAY: Span = Span::from_secs(86_400);
+const WEEK: Span = Span::from_secs(7 * 86_400);
 /// The maximum number of missed runs that a response lists, and also of intended ones.
 const MAX_MISSED: usize = 5_000;
 
@@ -232,6 +234,37 @@ pub(crate) async fn stats(State(app): State<App>, mut params: QueryParams) -> Ap
     let query = time_range_query(&mut params, None)?;
     let consistency = params.finish_read()?;
     search_ledger(&app, consistency, move |service, machine| service.reports().stats(machine, &query)).await
+}
+
+/// Get the runs of each schedule in a period, beside those of the period before.
+///
+/// The counts are complete, however many runs there were. The period can have at most 400 days. The first request
+/// after the start of a node reads the history of both periods, and later ones are several times faster.
+#[utoipa::path(
+    get, path = "/v1/stats/schedules", operation_id = "report", tag = "firings",
+    params(
+        ("after" = Option<String>, Query, description = "The start of the period, inclusive. The default is seven days \
+            before its end."),
+        ("before" = Option<String>, Query, description = "The end of the period, exclusive. The default is now."),
+        ("namespace" = Option<String>, Query, description = "Only schedules in this namespace."),
+        ("label" = Option<Vec<String>>, Query, description = "Only with this label, `key=value`. Can be repeated."),
+        ("consistency" = Option<String>, Query, description = "`linearizable` (default) or `stale`."),
+    ),
+    responses((status = 200, description = "The report.", body = Report)),
+)]
+pub(crate) async fn report(State(app): State<App>, mut params: QueryParams) -> ApiResult {
+    let (after, before) = (params.instant("after")?, params.instant("before")?);
+    let query =
+        TimeRangeQuery { after, before, namespaces: params.namespaces()?, schedule: None, next: None };
+    let labels = params.labels();
+    let consistency = params.finish_read()?;
+    search_ledger(&app, consistency, move |service, machine| {
+        let context = service.health_context(machine);
+        let (from, to) = query.resolve_with(context.now, WEEK)?;
+        let selection = Selection { namespaces: query.namespaces, labels };
+        period::report(service.history_store(), machine, context, &(from..to), &selection)
+    })
+    .await
 }
 
 /// List the scheduled runs that never started, newest first.

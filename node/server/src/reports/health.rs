@@ -39,6 +39,7 @@ pub(crate) fn detail(
     let span = |span: Option<Span>| span.unwrap_or_default();
     let failing = machine.roster().failures_of(schedule.uid).take(MAX_NAMED_WORKERS);
     let failing: Vec<&str> = failing.map(|(name, _)| &**name).collect();
+    let unrepaired = machine.unrepaired(schedule.uid).count();
     match condition.reason {
         Reason::Paused => with_note("paused", note),
         Reason::Frozen => {
@@ -55,6 +56,10 @@ pub(crate) fn detail(
         }
         Reason::Ended => "it has no further scheduled times".into(),
         Reason::Failed if !failing.is_empty() => format!("failed on {}", failing.join(", ")),
+        Reason::Failed if unrepaired > schedule.consecutive_failures as usize => match unrepaired {
+            1 => "a run has failed, and no other run does its work".into(),
+            _ => format!("{unrepaired} runs have failed, and no other run does their work"),
+        },
         Reason::Failed if schedule.consecutive_failures == 1 => "a run has failed".into(),
         Reason::Failed => format!("{} runs in a row have failed", schedule.consecutive_failures),
         Reason::PausedByRule => format!("it was paused, and stays so until it is resumed: {note}"),

@@ -48,8 +48,17 @@ impl TimeRangeQuery {
     ///
     /// Fails with `bad_request` if the range is empty or longer than 400 days.
     pub(super) fn resolve(&self, now: Timestamp) -> Result<(Timestamp, Timestamp), Problem> {
+        self.resolve_with(now, DEFAULT_RANGE)
+    }
+
+    /// Like [`TimeRangeQuery::resolve`], with another default length.
+    pub(crate) fn resolve_with(
+        &self,
+        now: Timestamp,
+        length: Span,
+    ) -> Result<(Timestamp, Timestamp), Problem> {
         let before = self.before.unwrap_or_else(|| now.max(self.after.unwrap_or(now)).next_millis());
-        let after = self.after.unwrap_or(before - DEFAULT_RANGE);
+        let after = self.after.unwrap_or(before - length);
         if after >= before {
             return Err(Problem::bad_request("\"after\" must be earlier than \"before\""));
         }

@@ -88,6 +88,7 @@ pub(super) async fn run(mut config: Config, args: &ServeArgs) -> Result<(), Serv
     };
     let mut dependencies = dependencies(&config, clock, guard, &consensus, certificates.api)?;
     dependencies.secrets.needs_key = !args.dev;
+    dependencies.is_development = args.dev;
     let mut node = Node::start(&config, dependencies, consensus, api);
     systemd::ready();
     if let Some(greeting) = greeting {
@@ -262,6 +263,7 @@ fn dependencies(
             OutputLimits { max_size: config.output.max_size, max_age: config.output.max_age },
             Arc::new(move || clock.now()),
         )),
+        is_development: false,
         timer_limits: TimerLimits {
             cluster: config.timers.max_size,
             namespace: config.timers.max_namespace_size,

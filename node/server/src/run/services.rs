@@ -65,6 +65,8 @@ pub struct NodeDependencies {
     pub retention: Retention,
     /// How many bytes of timers can wait.
     pub timer_limits: TimerLimits,
+    /// Whether the node runs with `--dev`.
+    pub is_development: bool,
     /// How many webhooks are sent at once.
     pub limits: DispatchLimits,
     /// Restricts the addresses that webhooks may call.
@@ -141,6 +143,7 @@ impl NodeServices {
             plan,
             max_clock_skew: guard.max_ahead,
             timer_limits: dependencies.timer_limits,
+            is_development: dependencies.is_development,
             ..ServiceOptions::default()
         };
         let parts = ServiceParts {

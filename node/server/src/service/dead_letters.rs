@@ -308,14 +308,14 @@ impl Service {
 /// Returns true if a dead letter is why its schedule fails now, and a re-run can help. If the schedule runs on every
 /// worker, each worker can have such a dead letter.
 fn is_latest_failure(machine: &Machine, letter: &DeadLetterRecord) -> bool {
-    let can_help = |schedule: &&Arc<Schedule>| {
-        schedule.consecutive_failures > 0
-            && !schedule.is_paused()
-            && schedule.definition.target.ping().is_none()
-    };
-    let schedule = machine.schedule(letter.firing.uid).filter(can_help);
+    let can_help =
+        |schedule: &&Arc<Schedule>| !schedule.is_paused() && schedule.definition.target.ping().is_none();
+    let Some(schedule) = machine.schedule(letter.firing.uid).filter(can_help) else { return false };
+    if letter.needs_repair.0 {
+        return true;
+    }
     let latest =
-        schedule.and_then(|schedule| schedule.newest_outcomes().find(|past| past.state.is_failure()));
+        schedule.newest_outcomes().find(|past| past.state.is_failure() && schedule.consecutive_failures > 0);
     latest.is_some_and(|past| {
         past.scheduled_at == letter.firing.scheduled_at
             && (past.run == letter.firing.run || letter.worker.is_some())
@@ -324,7 +324,9 @@ fn is_latest_failure(machine: &Machine, letter: &DeadLetterRecord) -> bool {
 
 fn has_recovered_from(machine: &Machine, letter: &DeadLetterRecord) -> bool {
     machine.schedule(letter.firing.uid).is_some_and(|schedule| {
-        schedule.consecutive_failures == 0 && schedule.last_success_at() > Some(letter.ended_at)
+        !letter.needs_repair.0
+            && schedule.consecutive_failures == 0
+            && schedule.last_success_at() > Some(letter.ended_at)
     })
 }
 

@@ -21,6 +21,7 @@ use campanile_core::query::health::{self, HealthContext, Reason, State};
 use super::Service;
 use super::schedule_view::{Detail, next_time};
 use crate::history::{NamespaceFilter, pending};
+use crate::reports::advisories;
 use crate::reports::schedule_lookup::{ScheduleFilter, ScheduleOrder};
 
 /// Maximum number of schedules that are checked for one page.
@@ -77,7 +78,11 @@ impl Service {
             }
         }
         let next = next.map(|(at, name)| NextFiring { schedule: name.to_string(), at: Rfc3339(at) });
-        Overview { at: Rfc3339(context.now), schedules: counts, next }
+        let advisories = match self.options().is_development {
+            true => Vec::new(),
+            false => advisories::all(machine, self.notifier.as_deref(), namespaces, context.now),
+        };
+        Overview { at: Rfc3339(context.now), schedules: counts, next, advisories }
     }
 }
 

@@ -19,6 +19,7 @@ use super::named_resource::WrittenResource;
 use super::namespace_check::NamespaceCheck;
 use super::validate::unknown_secret;
 use super::write::{Caller, WriteError};
+use crate::alerting::check_chat_url;
 use crate::egress::EgressDenied;
 use crate::history::NamespaceFilter;
 use crate::reports::schedule_lookup::schedule_not_found;
@@ -114,8 +115,29 @@ impl Service {
         let mut errors = NamespaceCheck::new(&machine, user).foreign_recipients(at, old, new);
         if errors.is_empty() {
             errors = self.validate_recipients(&machine, at, new);
+            errors.extend(self.undeliverable_address(at, old, new));
         }
         if errors.is_empty() { Ok(()) } else { Err(Problem::validation(Code::InvalidSchedule, errors)) }
+    }
+
+    /// Refuses a new e-mail address if there is no mail server. One that is stored already must not block other changes.
+    fn undeliverable_address(
+        &self,
+        at: &str,
+        old: Option<&NotifySettings>,
+        new: &NotifySettings,
+    ) -> Option<FieldError> {
+        if self.notifier.as_ref()?.has_mail_server() {
+            return None;
+        }
+        let address = new.email.iter().find(|address| old.is_none_or(|old| !old.email.contains(address)))?;
+        Some(FieldError {
+            pointer: format!("{at}/email"),
+            detail: format!("{address} would get no alerts, because no mail server is configured"),
+            hint: "set host and from in [smtp] on each node and restart it, or use a chat or a webhook"
+                .into(),
+            column: None,
+        })
     }
 
     /// Checks that the secrets of recipients exist, and their URLs against the egress policy.
@@ -142,7 +164,11 @@ impl Service {
         let signing = notify.webhook_secret.0.as_deref();
         let cannot_sign =
             signing.and_then(|name| self.cannot_sign(machine, format!("{at}/webhook_secret_ref"), name));
-        denied.chain(unknown).chain(of_webhook).chain(cannot_sign).collect()
+        let unusable = notify.slack.as_deref().and_then(|url| check_chat_url(url).err()).map(|detail| {
+            let hint = "use the whole URL that the service gives you".into();
+            FieldError { pointer: pointer(Channel::Slack), detail, hint, column: None }
+        });
+        denied.chain(unusable).chain(unknown).chain(of_webhook).chain(cannot_sign).collect()
     }
 
     /// Warns if e-mail cannot be sent, or if a missing success is not reported.

@@ -142,13 +142,18 @@ impl Log {
 
     /// Settles attempts with this result.
     pub(crate) fn settle(&self, items: &[BeginAttempt], result: AttemptResult) {
+        self.settle_after(items, result, Span::ZERO);
+    }
+
+    /// Ends attempts whose requests were sent some time ago.
+    pub(crate) fn settle_after(&self, items: &[BeginAttempt], result: AttemptResult, duration: Span) {
         let settled = |item: &BeginAttempt| {
             SettleAttempt::new(
                 item.firing,
                 item.attempt,
                 AttemptReport {
                     result,
-                    sent_at: self.now(),
+                    sent_at: self.now() - duration,
                     status: Some(if result == AttemptResult::Succeeded { 200 } else { 500 }),
                     error: if result == AttemptResult::Succeeded { "".into() } else { "no database".into() },
                     output: "done".into(),

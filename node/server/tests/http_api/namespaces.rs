@@ -142,6 +142,7 @@ async fn lists_streams_and_metrics_contain_nothing_of_another_namespace() {
         "/v1/backfills",
         "/v1/outages",
         "/v1/stats",
+        "/v1/stats/schedules",
         "/v1/ledger?limit=1000",
     ] {
         let (all, own) = (api.get(path).await, api.bound("GET", path, &Value::Null).await);

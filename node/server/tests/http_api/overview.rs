@@ -4,6 +4,7 @@ use campanile_core::model::attempt::AttemptResult;
 use campanile_core::primitives::time::Span;
 use serde_json::{Value, json};
 
+use crate::fake_api::timers::column;
 use crate::fake_api::{Api, minutely, schedule};
 use crate::http_api::access::authenticator;
 
@@ -41,8 +42,15 @@ async fn an_overview_counts_schedules_by_status() {
         },
         "next": {"schedule": "a/fine", "at": "2026-12-01T01:02:00Z"},
     });
-    assert_eq!(api.get("/v1/overview").await.body, expected);
+    let mut overview = api.get("/v1/overview").await.body;
+    let advisories = overview.as_object_mut().unwrap().remove("advisories").unwrap();
+    assert_eq!(
+        column(advisories.as_array().unwrap(), "kind"),
+        json!(["no_backup", "dead_letters", "paused"])
+    );
+    assert_eq!(overview, expected);
     let filtered = api.get("/v1/overview?namespace=b").await.body;
+    assert_eq!(column(filtered["advisories"].as_array().unwrap(), "kind"), json!(["dead_letters"]));
     assert_eq!((&filtered["schedules"]["total"], &filtered["schedules"]["late"]), (&json!(2), &json!(0)));
     let empty = api.get("/v1/overview?namespace=none").await.body;
     assert_eq!((&empty["schedules"]["total"], &empty["next"]), (&json!(0), &Value::Null));

@@ -55,7 +55,7 @@ const TABLE: [(&[&str], Bound, &str); 21] = [
     (
         READ,
         Bound::All,
-        "GET /v1/schedules GET /v1/firings GET /v1/backfills GET /v1/dead_letters GET /v1/timeline GET /v1/stats GET /v1/missed GET /v1/incidents \
+        "GET /v1/schedules GET /v1/firings GET /v1/backfills GET /v1/dead_letters GET /v1/timeline GET /v1/stats GET /v1/stats/schedules GET /v1/missed GET /v1/incidents \
          GET /v1/incidents/{id} GET /v1/lanes GET /v1/overview GET /v1/outages GET /v1/outages/{id} GET /v1/ledger GET /v1/ledger/stream GET /v1/verify GET /v1/audit \
          GET /v1/calendars GET /v1/calendars/{name} POST /v1/preview GET /v1/queues GET /v1/workers \
          GET /v1/secrets GET /v1/freezes GET /v1/silences GET /v1/namespaces GET /v1/recipients GET /v1/upcoming GET /v1/timers",

@@ -145,6 +145,7 @@ pub(super) fn definition() -> Arc<Definition> {
                 inherit: Since::default(),
                 webhook_secret: Since::default(),
                 webhook_headers: Since::default(),
+                weekly_report: Since::default(),
                 secrets: Since::default(),
             })),
             expect_success_within: Some(Span::from_secs(7_200)),

@@ -2,10 +2,11 @@
 
 use campanile_core::machine::Machine;
 use campanile_core::machine::command::{
-    BeginAttempt, Command, LeaseOps, OpenPeriod, Operation, PauseSchedule, Rerun, Tick, WaitingFirings,
+    BeginAttempt, Command, IncidentChange, LeaseOps, OpenPeriod, Operation, PauseSchedule, Rerun,
+    SetRecipients, Tick, UpdateIncidents, WaitingFirings,
 };
 use campanile_core::model::attempt::{Holder, Lease};
-use campanile_core::model::definition::{Overlap, ScheduleName};
+use campanile_core::model::definition::{NoticeKind, NotifySettings, Overlap, ScheduleName};
 use campanile_core::model::event::{AfterAttempt, Event, EventRow, SkipReason};
 use campanile_core::model::firing::{FiringKind, FiringResult};
 use campanile_core::plan::{FiringOverrides, Planner, PlannerOptions, WriteTarget};
@@ -14,6 +15,7 @@ use campanile_core::primitives::id::{AttemptNumber, Epoch, NodeId, Revision};
 use campanile_core::primitives::time::Span;
 use campanile_core::recurrence::calendar::Calendar;
 use campanile_core::recurrence::period::Period;
+use campanile_core::state::incident::{ChannelId, Member, MemberStatus, Subject, Topic};
 
 use super::values::{at, firing, lease, plain, report};
 use super::version_10::apply;
@@ -37,9 +39,37 @@ pub(super) fn commands() -> Vec<Command> {
         ttl: Span::from_secs(40),
         revision: Since(Some(revision)),
     };
-    let new =
-        [Operation::Tick(tick), Operation::LeaseOps(LeaseOps::begin(Holder::Node(NodeId(1)), vec![begin]))];
+    let new = [
+        Operation::Tick(tick),
+        Operation::LeaseOps(LeaseOps::begin(Holder::Node(NodeId(1)), vec![begin])),
+        receipts(),
+        Operation::SetRecipients(SetRecipients {
+            namespace: None,
+            settings: Some(NotifySettings { weekly_report: Since(true), ..NotifySettings::default() }.into()),
+            condition: Default::default(),
+            request: plain(),
+            needs: Needs,
+        }),
+    ];
     extended.chain(new).map(|body| Command { at: at(70), epoch: Epoch(1), body }).collect()
+}
+
+fn receipts() -> Operation {
+    let topics = [
+        Topic::Event(firing().uid, NoticeKind::Failed),
+        Topic::Cluster("disk".into()),
+        Topic::Reminder,
+        Topic::Report(Some("a".into())),
+    ];
+    let receipt =
+        |topic| IncidentChange::Receipt { topic, channel: ChannelId(7), at: Some(at(60)), needs: Needs };
+    let member = IncidentChange::Member {
+        subject: Subject::Schedule(firing().uid),
+        from: MemberStatus::Resolved,
+        to: Some(Member { errors: Since(vec![9]), ..Member::default() }),
+    };
+    let changes = topics.into_iter().map(receipt).chain([member]).collect();
+    Operation::UpdateIncidents(UpdateIncidents { changes, needs: Needs })
 }
 
 pub(super) fn rows() -> Vec<EventRow> {
@@ -76,6 +106,7 @@ pub(super) fn rows() -> Vec<EventRow> {
 /// Adds a run that holds its job, and one that waits for it, starting with a machine of version 11.
 pub(super) fn upgrade(mut machine: Machine) -> Machine {
     apply(&mut machine, 110, Operation::SetFormatVersion(FormatVersion(12)));
+    apply(&mut machine, 110, receipts());
     let name = ScheduleName::parse("once/hook").unwrap();
     for second in [110, 111] {
         let target = WriteTarget { name: name.clone(), condition: Default::default(), request: plain() };

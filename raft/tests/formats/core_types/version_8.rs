@@ -118,6 +118,7 @@ fn members() -> Vec<IncidentChange> {
             stable_at: at(3),
             longest: Span::from_secs(4),
             confirmed: LogIndex(5),
+            errors: Since::default(),
         };
         IncidentChange::Member { subject, from: MemberStatus::Resolved, to: Some(member) }
     });

@@ -23,7 +23,10 @@ fn with(schedule: &str, kind: NoticeKind, count: u64, change: impl FnOnce(&mut N
 }
 
 fn to_events(unsent: &UnsentNotice) -> Vec<NotifyEvent> {
-    events_of(unsent, Waits::new(&Machine::default())).into_iter().map(|(event, _)| event).collect()
+    events_of(unsent, Waits::new(&Machine::default()), &|_, _| true)
+        .into_iter()
+        .map(|(event, _)| event)
+        .collect()
 }
 
 fn message(events: impl IntoIterator<Item = Vec<NotifyEvent>>) -> NotifyMessage {

@@ -40,7 +40,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::pager::Pager;
 use crate::alerting::{
-    ImpactCache, NotificationTask, Notifier, Observer, PostJson, ProblemTask, Sender, view, watch_leader,
+    ImpactCache, NotificationTask, Notifier, Observer, Pace, PostJson, ProblemTask, Sender, view,
+    watch_leader,
 };
 use crate::clock::{Clock, WallClock};
 use crate::cluster::leadership::{LeaderHandle, LeaderTask};
@@ -56,6 +57,8 @@ pub(super) const START: Timestamp = Timestamp::from_millis(1_799_020_800_000);
 pub(super) const MINUTE: u64 = 60;
 pub(super) const HOUR: u64 = 60 * MINUTE;
 pub(super) const DAY: u64 = 24 * HOUR;
+/// Stands for the day between two reminders.
+pub(super) const REMINDER: u64 = HOUR;
 /// The seconds between two steps of the machines.
 const STEP: u64 = 5;
 
@@ -99,6 +102,10 @@ pub(super) enum Fault {
 pub(super) struct Inbox {
     pub(super) messages: Vec<(u64, NotifyMessage)>,
     pub(super) pager: Pager,
+    /// The messages to hosts whose names begin with `team`, each with its host.
+    pub(super) of_teams: Vec<(u64, String, serde_json::Value)>,
+    /// The status with which some of those hosts refuse.
+    pub(super) refusals: BTreeMap<String, u16>,
     is_pager_down: bool,
 }
 
@@ -381,12 +388,18 @@ impl Site {
 
     /// Runs a job, unless it is due in this millisecond anyway.
     pub(super) fn trigger(&mut self, name: ScheduleName) {
+        self.trigger_with(name, FiringOverrides::default());
+    }
+
+    pub(super) fn trigger_with(&mut self, name: ScheduleName, overrides: FiringOverrides) {
         let wanted = WriteTarget { name, condition: Precondition::None, request: request() };
-        if let Some(body) =
-            self.planner.trigger(&self.log.state(), self.clock.now(), wanted, FiringOverrides::default())
-        {
+        if let Some(body) = self.planner.trigger(&self.log.state(), self.clock.now(), wanted, overrides) {
             self.commit(body);
         }
+    }
+
+    pub(super) fn state(&self) -> Arc<Machine> {
+        self.log.state()
     }
 
     fn define_jobs(&mut self) {
@@ -622,12 +635,17 @@ fn notifier(clock: Clock, inbox: Arc<Mutex<Inbox>>) -> Arc<Notifier> {
         match url.host_str() {
             Some("chat.example") => inbox.messages.push((second, serde_json::from_slice(&body).unwrap())),
             Some("gone.example") => status = 410,
+            Some(host) if inbox.refusals.contains_key(host) => status = inbox.refusals[host],
+            Some(host) if host.starts_with("team") => {
+                inbox.of_teams.push((second, host.to_owned(), serde_json::from_slice(&body).unwrap()));
+            }
             _ if inbox.is_pager_down => status = 503,
             _ => inbox.pager.receive(second, &serde_json::from_slice(&body).unwrap()),
         }
         std::future::ready(Ok((status, None, String::new()))).boxed()
     });
-    Arc::new(Notifier::new(&config, &[], receive).unwrap())
+    let pace = Pace { reminder: Span::from_secs(REMINDER), ..Pace::default() };
+    Arc::new(Notifier::new(&config, &[], receive).unwrap().with_pace(pace))
 }
 
 pub(super) fn request() -> RequestMeta {

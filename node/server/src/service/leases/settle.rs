@@ -196,6 +196,7 @@ impl Leases {
             ended_at: Since(ended_at),
             ..AttemptReport::new(result, sent_at, error)
         };
+        self.metrics.iter().for_each(|metrics| metrics.record_duration(&report, now));
         let item = SettleAttempt {
             alternative: Since(alternative),
             ..SettleAttempt::new(lease.firing, lease.attempt, report)
