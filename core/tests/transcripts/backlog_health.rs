@@ -9,12 +9,12 @@ fn burst(second: &str, script: &str) -> String {
     (0..BACKLOG).map(|millis| format!("clock {second}.{millis:03}\n{script}\n")).collect()
 }
 
-/// Creates a backlog by repeating `older`, and runs `then`. A firing that no worker takes must still be reported after
+/// Creates a backlog of a job with this `definition` by repeating `older`, and runs `then`. A firing that no worker takes must still be reported after
 /// a minute, even with as many newer firings behind it.
-fn assert_waiting_is_reported(older: &str, then: &str) {
+fn assert_waiting_is_reported(definition: &str, older: &str, then: &str) {
     let mut runner = Runner::default();
     let mut run = |script: &str| script.lines().flat_map(|line| runner.execute(line)).collect::<Vec<_>>();
-    run("clock 12:00:00\nleader\nput job queue=q overlap=allow");
+    run(&format!("clock 12:00:00\nleader\nput job {definition} overlap=allow"));
     run(&burst("12:00:01", older));
     run(then);
     run("clock 12:01:00\ntrigger job");
@@ -33,12 +33,13 @@ fn assert_waiting_is_reported(older: &str, then: &str) {
 fn a_backlog_in_a_paused_queue_does_not_hide_a_firing_that_waits_in_another() {
     // Retries stay in their queue if an edit changes the kind of target.
     assert_waiting_is_reported(
-        "put job url=http://one via=q\ntrigger job\nbegin lease=1s",
+        "url=http://one via=q",
+        "trigger job\nbegin lease=1s",
         "pause-queue q\nput job queue=other overlap=allow\nclock 12:00:30\ntick",
     );
 }
 
 #[test]
 fn running_firings_do_not_hide_one_that_waits() {
-    assert_waiting_is_reported("trigger job\ntake q ttl=5m", "");
+    assert_waiting_is_reported("queue=q", "trigger job\ntake q ttl=5m", "");
 }

@@ -113,7 +113,7 @@ enum Command {
     /// Show whether jobs are running and what needs attention; exit code 6 if the cluster cannot run jobs, 9 if
     /// something needs attention (a job that is paused or healthy again does not count)
     Status(status::StatusArgs),
-    /// Summarize the last week or another period: which runs failed or were missed, and what has become slower
+    /// Summarize the runs of the last week; shows what failed, what was missed and what has become slower
     Report(report::ReportArgs),
     /// List and dismiss incidents: open problems, grouped by cause
     Incident(RemoteArgs<incident::IncidentCommand>),

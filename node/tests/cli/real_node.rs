@@ -14,6 +14,8 @@ use crate::cli_support::{CommandOutput, cli};
 pub(crate) fn start_in<'a>(args: impl IntoIterator<Item = &'a str>, home: &TempDir) -> Process {
     let mut command = Command::new(env!("CARGO_BIN_EXE_campanile"));
     command.env_clear().env("PATH", "/usr/bin:/bin").env("HOME", home.path()).current_dir(home.path());
+    // A node accepts addresses only if it has a mail server. No test sends to them.
+    command.env("CAMPANILE_SMTP__HOST", "127.0.0.1").env("CAMPANILE_SMTP__FROM", "jobs@example.com");
     Process::silent(command.args(args))
 }
 

@@ -420,3 +420,23 @@ fn https_at_a_port_without_tls_is_named_as_the_reason() {
 fn default_provider() -> CryptoProvider {
     rustls::crypto::ring::default_provider()
 }
+
+#[test]
+fn init_writes_the_mail_server_and_the_first_channel_also_for_a_later_node() {
+    let dir = TempDir::new().unwrap();
+    let dir = dir.path();
+    fs::write(dir.join("password"), "hunter2\n").unwrap();
+    fs::write(dir.join("chat"), "https://ntfy.sh/jobs-of-the-shop\n").unwrap();
+    let installed = dir.join("b");
+    let flags = "--email ops@example.com --slack-url-file chat --smtp-host mail.example.com \
+                 --smtp-from jobs@example.com --smtp-user jobs --smtp-password-file password";
+    let init = ["init", "a", "--install-dir", installed.to_str().unwrap(), "--data-dir", "data"];
+    output(dir, &init.into_iter().chain(flags.split_whitespace()).collect::<Vec<_>>());
+    output(dir, &["init", "--add", "b"]);
+
+    let settings = output(dir, &["config", "check", "b/campanile.toml"]);
+    assert!(["mail.example.com", "ops@example.com"].iter().all(|it| settings.contains(it)), "{settings}");
+    assert!(!["hunter2", "jobs-of-the-shop"].iter().any(|it| settings.contains(it)), "{settings}");
+    assert_eq!(fs::metadata(installed.join("smtp-password")).unwrap().permissions().mode() & 0o077, 0);
+    assert_eq!(run(dir, &["init", "c", "--dir", "other", "--email", "ops@example.com"]).code, Some(2));
+}

@@ -19,7 +19,10 @@ fn run_together(api: u16, commands: impl IntoIterator<Item = String>) {
 #[test]
 fn eight_clients_lose_no_change_of_a_queue_a_list_of_channels_or_a_schedule() {
     let (dir, api) = (TempDir::new().unwrap(), free_port());
-    let _node = Running::start(&config(dir.path(), &dir.path().join("data"), api, free_port()), api);
+    let config = config(dir.path(), &dir.path().join("data"), api, free_port());
+    let smtp = format!("[smtp]\nhost = \"127.0.0.1\"\nport = {}\nfrom = \"jobs@example.com\"\n", free_port());
+    std::fs::write(&config, std::fs::read_to_string(&config).unwrap() + &smtp).unwrap();
+    let _node = Running::start(&config, api);
     let read = |path: &str| serde_json::from_str::<Value>(&get(api, path)).unwrap();
 
     let flags = ["--max-in-flight 3", "--per-key 2", "--rate 5/1s", "--order fair", "--namespace a"];

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{Firing, FiringKind};
-use crate::model::definition::CatchUpMode;
+use crate::model::definition::{CatchUp, CatchUpMode};
 use crate::primitives::format::{FormatVersion, Gate, Since};
 
 /// The work that a firing does. Follow-ups inherit it.
@@ -42,7 +42,9 @@ impl Firing {
 
     /// Returns true if no other run makes up for its failure: it is an item, or a period of a job that needs each one.
     pub(crate) fn is_irreplaceable(&self) -> bool {
-        let needs_each_period = self.definition.policy.catch_up.mode == CatchUpMode::All;
+        // Nobody has chosen the rule `default`: pings and fixed delays have it, and so do schedules from before 0.5.0.
+        let catch_up = self.definition.policy.catch_up;
+        let needs_each_period = catch_up.mode == CatchUpMode::All && catch_up != CatchUp::default();
         match self.work() {
             Work::Item => true,
             Work::Past => needs_each_period,

@@ -47,7 +47,8 @@ impl Alerts {
             match &row.event {
                 Event::AttemptEnded { firing, outcome: AfterAttempt::End { .. }, .. } => {
                     let has_own_work = entry.before.firing(*firing).is_some_and(|it| {
-                        let needs_all = it.definition.policy.catch_up.mode == CatchUpMode::All;
+                        let rule = it.definition.policy.catch_up;
+                        let needs_all = rule.mode == CatchUpMode::All && rule.window.is_none();
                         let is_edited =
                             entry.rows.iter().any(|row| matches!(row.event, Event::Defined { .. }));
                         matches!(it.kind, FiringKind::Timer(_))

@@ -61,10 +61,10 @@ async fn the_next_time_is_known_after_the_end_and_a_late_run_starts_once() {
 }
 
 #[tokio::test]
-async fn a_run_is_stuck_when_it_lasts_far_longer_than_the_delay_and_the_earlier_runs() {
+async fn a_run_is_stuck_when_it_lasts_far_longer_than_the_earlier_runs() {
     // The delay, the seconds of an earlier success, and the minutes after which a run is stuck.
     for (delay, earlier, minutes) in
-        [("2s", Some(1), 1), ("2s", Some(590), 30), ("10m", Some(1), 30), ("2s", None, 120)]
+        [("2s", Some(1), 10), ("2s", Some(590), 50), ("10m", Some(1), 10), ("2s", None, 720)]
     {
         let api = Api::leader();
         api.put(PATH, &poller(&json!({"specs": [{"fixed_delay": delay}], "deadline": "unlimited"}))).await;

@@ -107,8 +107,9 @@ async fn the_counts_equal_those_of_the_ledger_for_a_random_history() {
             }
             6 => {
                 let (old, new) = (names[job].clone(), format!("{}{step}", &names[job][..4]));
-                let definition = merged(every(intervals[job]), &json!({"formerly": [&old[2..]]}));
-                let response = api.put(&format!("/v1/schedules/{new}"), &definition).await;
+                let renamed = json!({"namespace": &new[..1], "name": &new[2..], "formerly": [&old[2..]]});
+                let set = json!({"schedules": [merged(every(intervals[job]), &renamed)]});
+                let response = api.post("/v1/apply", &set).await;
                 assert!(response.status.is_success(), "{}", response.text);
                 names[job] = new;
             }
