@@ -233,8 +233,12 @@ fn channels(Recipients { notify, .. }: &Recipients) -> String {
     });
     let email = (!notify.email.is_empty()).then(|| joined(&notify.email, ""));
     let all: Vec<String> = email.into_iter().chain(channels).collect();
-    let report = if notify.weekly_report { ", with a weekly report" } else { "" };
-    if all.is_empty() { "nobody".to_owned() } else { all.join(", ") + report }
+    match (all.join(", "), notify.weekly_report) {
+        (all, false) if all.is_empty() => "nobody".to_owned(),
+        (all, true) if all.is_empty() => "a weekly report to the channels of the configuration".to_owned(),
+        (all, true) => format!("{all}, with a weekly report"),
+        (all, false) => all,
+    }
 }
 
 async fn test(

@@ -46,6 +46,7 @@ static SCHEDULES: TableSpec<ScheduleReport> = TableSpec {
         Column::new("SUCCEEDED", |it: &ScheduleReport| grouped(it.runs.succeeded)).minor(1),
         Column::new("FAILED", |it: &ScheduleReport| grouped(it.runs.failed)),
         Column::new("MISSED", |it: &ScheduleReport| grouped(it.runs.missed)),
+        Column::new("OTHER", |it: &ScheduleReport| grouped(others(it))).minor(3).keep_if(|it| others(it) > 0),
         Column::new("MEDIAN (BEFORE)", |it: &ScheduleReport| compared(it, |runs| runs.median_ms)),
         Column::new("LONGEST (BEFORE)", |it: &ScheduleReport| compared(it, |runs| runs.longest_ms)).minor(2),
         Column::new("NOW", |it: &ScheduleReport| shown(&it.state) + if it.slower { ", slower" } else { "" }),
@@ -54,6 +55,9 @@ static SCHEDULES: TableSpec<ScheduleReport> = TableSpec {
 };
 
 pub(super) async fn run(args: ReportArgs, io: &mut Io<'_>) -> Result<(), CliError> {
+    if args.from.zip(args.until).is_some_and(|(from, until)| from >= until) {
+        return Err(CliError::usage("the period is empty", "--from must be earlier than --until"));
+    }
     let mut request = ApiRequest::get("/v1/stats/schedules")
         .query_if("after", args.from.map(Rfc3339))
         .query_if("before", args.until.map(Rfc3339))
@@ -102,6 +106,11 @@ fn results(runs: &RunTotals) -> String {
     ];
     let parts = always.into_iter().chain(rare.into_iter().filter(|(count, _)| *count > 0));
     parts.map(|(count, what)| format!("{} {what}", grouped(count))).collect::<Vec<_>>().join(", ")
+}
+
+/// Returns the number of runs that were skipped on purpose or cancelled, or have not ended.
+const fn others(it: &ScheduleReport) -> u64 {
+    it.runs.skipped + it.runs.cancelled + it.runs.unfinished
 }
 
 fn name(it: &ScheduleReport) -> String {

@@ -223,8 +223,12 @@ impl<'a> DigestPlanner<'a> {
         let (machine, notifier, now) = (self.observer.machine, self.notifier, self.observer.now);
         let monday = now - Span::from_millis(now.since(FIRST_MONDAY).as_millis() % WEEK.as_millis());
         let stored = machine.recipients().iter().map(|(namespace, stored)| (namespace, &*stored.settings));
+        let all: Vec<_> = stored.chain(&notifier.configured).collect();
+        // The API and the configuration can each have channels for a level, and either can ask for all of them.
+        let asking: BTreeSet<_> =
+            all.iter().filter(|(_, it)| it.weekly_report.0).map(|(level, _)| *level).collect();
         let mut digests = BTreeMap::new();
-        for (namespace, settings) in stored.chain(&notifier.configured).filter(|(_, it)| it.weekly_report.0) {
+        for (namespace, settings) in all.into_iter().filter(|(level, _)| asking.contains(level)) {
             for recipient in self.channels_of(settings) {
                 let topics = vec![Topic::Report(namespace.clone())];
                 if self.received_at(recipient.id(), topics.clone()) < Some(monday) {

@@ -45,6 +45,9 @@ fn list<'a>(
 }
 
 fn results(runs: &RunTotals) -> String {
+    if runs.due == 0 {
+        return "no run was due".into();
+    }
     let [due, succeeded, failed, missed] = [runs.due, runs.succeeded, runs.failed, runs.missed].map(grouped);
     format!("{succeeded} of {due} runs succeeded, {failed} failed, {missed} missed")
 }

@@ -28,7 +28,7 @@ pub(crate) fn all(
         machine.schedules_after(None).map(|it| &**it).filter(|it| namespaces.includes(&it.name)).collect();
     let mut all = Vec::new();
     all.extend(notifier.and_then(|notifier| no_channel(machine, notifier, &schedules, namespaces.is_all())));
-    if namespaces.is_all() && machine.backup_schedules().next().is_none() {
+    if namespaces.is_all() && machine.backup_schedules().all(|schedule| schedule.is_paused()) {
         let next = "schedule create ops/backup --cron '0 4 * * *' --backup-to s3://BUCKET/PATH";
         all.push(advisory("no_backup", "No schedule makes backups of the cluster.".into(), next));
     }

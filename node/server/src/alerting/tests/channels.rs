@@ -209,3 +209,21 @@ async fn a_failed_item_stays_open_and_only_a_new_error_or_a_series_is_alerted_ag
         "db/orders has no open alert: test has dismissed it"
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_weekly_report_also_reaches_the_channels_of_the_configuration() {
+    let mut site = site(&[]);
+    let settings = Some(Arc::new(NotifySettings { weekly_report: Since(true), ..NotifySettings::default() }));
+    let (condition, request) = (Precondition::None, request());
+    site.commit(Operation::SetRecipients(SetRecipients {
+        namespace: None,
+        settings,
+        condition,
+        request,
+        needs: Needs,
+    }));
+    assert_eq!(site.pages_at(1).await, (0, 0));
+    let subjects: Vec<_> =
+        site.inbox.lock().unwrap().messages.iter().map(|(_, it)| it.subject.clone()).collect();
+    assert_eq!(subjects, ["Weekly report: no run was due"]);
+}
