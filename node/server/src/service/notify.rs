@@ -92,7 +92,7 @@ impl Service {
         let (machine, key) = (self.cluster_handle().state(), namespace.map(Arc::from));
         if let Some(settings) = &settings {
             let old = machine.recipients().get(&key).map(|old| &*old.settings);
-            self.check_recipients("", old, settings, user)?;
+            self.check_recipients(namespace, old, settings, user)?;
         }
         let (settings, request) = (settings.map(Arc::new), caller.request());
         let command = SetRecipients { namespace: key.clone(), settings, condition, request, needs: Needs };
@@ -103,19 +103,20 @@ impl Service {
         self.write_named(caller, subject, Operation::SetRecipients(command), show).await
     }
 
-    /// Fails if a user cannot replace the recipients `old` by `new`, which are at the pointer `at` of a request.
+    /// Fails if a user cannot replace the recipients `old` of a namespace or the cluster by `new`.
     pub(crate) fn check_recipients(
         &self,
-        at: &str,
+        namespace: Option<&str>,
         old: Option<&NotifySettings>,
         new: &NotifySettings,
         user: &NamespaceFilter,
     ) -> Result<(), Problem> {
         let machine = self.cluster_handle().state();
-        let mut errors = NamespaceCheck::new(&machine, user).foreign_recipients(at, old, new);
+        let mut errors = NamespaceCheck::new(&machine, user).foreign_recipients("", old, new);
         if errors.is_empty() {
-            errors = self.validate_recipients(&machine, at, new);
-            errors.extend(self.undeliverable_address(at, old, new));
+            errors = self.validate_recipients(&machine, "", new);
+            errors.extend(self.undeliverable_address(old, new));
+            errors.extend(self.undeliverable_report(namespace, new));
         }
         if errors.is_empty() { Ok(()) } else { Err(Problem::validation(Code::InvalidSchedule, errors)) }
     }
@@ -123,7 +124,6 @@ impl Service {
     /// Refuses a new e-mail address if there is no mail server. One that is stored already must not block other changes.
     fn undeliverable_address(
         &self,
-        at: &str,
         old: Option<&NotifySettings>,
         new: &NotifySettings,
     ) -> Option<FieldError> {
@@ -132,10 +132,22 @@ impl Service {
         }
         let address = new.email.iter().find(|address| old.is_none_or(|old| !old.email.contains(address)))?;
         Some(FieldError {
-            pointer: format!("{at}/email"),
+            pointer: "/email".into(),
             detail: format!("{address} would get no alerts, because no mail server is configured"),
             hint: "set host and from in [smtp] on each node and restart it, or use a chat or a webhook"
                 .into(),
+            column: None,
+        })
+    }
+
+    /// Refuses a weekly report without a channel. Such settings would also turn off the alerts that a namespace inherits.
+    fn undeliverable_report(&self, namespace: Option<&str>, new: &NotifySettings) -> Option<FieldError> {
+        let mut configured = self.notifier.iter().flat_map(|notifier| notifier.configured());
+        let has_channel = !new.is_silent() || configured.any(|it| it.namespace.as_deref() == namespace);
+        (new.weekly_report.0 && !has_channel).then(|| FieldError {
+            pointer: "/weekly_report".into(),
+            detail: "no channel would get the report".into(),
+            hint: "name an address, a chat or a webhook too".into(),
             column: None,
         })
     }

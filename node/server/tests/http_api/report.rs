@@ -174,3 +174,13 @@ async fn failures_come_first_and_then_what_has_become_slower() {
     let report = api.get(path).await.body;
     assert!(report["history_from"].is_string() && report["runs"]["due"] == 0, "{report}");
 }
+
+#[tokio::test]
+async fn a_weekly_report_needs_a_channel_so_that_it_turns_off_no_inherited_one() {
+    let api = Api::leader();
+    let refused = api.put("/v1/recipients/a", &json!({"weekly_report": true})).await;
+    assert_eq!(refused.error_pointers(), json!(["/weekly_report"]), "{}", refused.text);
+    let stored =
+        api.put("/v1/recipients/a", &json!({"weekly_report": true, "webhook": "https://example.com"})).await;
+    assert_eq!(stored.body["weekly_report"], true, "{}", stored.text);
+}
