@@ -13,6 +13,7 @@ import { FiringsPage } from "./pages/firings";
 import { IncidentPage } from "./pages/incident";
 import { MissedPage } from "./pages/missed";
 import { QueuesPage } from "./pages/queues";
+import { ReportPage } from "./pages/report";
 import { SchedulePage } from "./pages/schedule";
 import { SchedulesPage } from "./pages/schedules";
 import { SettingsPage } from "./pages/settings";
@@ -60,6 +61,8 @@ function Route() {
       return <DeadLettersPage />;
     case "backfills":
       return <BackfillsPage />;
+    case "report":
+      return <ReportPage />;
     case "workers":
     case "queues":
       return <QueuesPage />;

@@ -12,6 +12,7 @@ const SECTIONS: Record<string, string> = {
   missed: "./docs/guides/investigate-a-run.html#the-job-did-not-run",
   "dead-letters": "./docs/reference/delivery.html#dead-letters",
   backfills: "./docs/guides/investigate-a-run.html#run-a-range-of-past-times",
+  report: "./docs/guides/health.html#see-how-last-week-went",
   workers: "./docs/guides/workers.html",
   queues: "./docs/guides/workers.html#limit-a-queue",
   cluster: "./docs/operations/troubleshooting.html",

@@ -26,7 +26,13 @@ export const sections = computed<Section[]>(() => {
   const all: Record<string, Record<string, string>> = {
     Schedules: { "/schedules": "Schedules" },
     Upcoming: { "/upcoming": "Upcoming" },
-    Firings: { "/firings": "Firings", "/missed": "Missed", "/dead-letters": "Dead letters", "/backfills": "Backfills" },
+    Firings: {
+      "/firings": "Firings",
+      "/missed": "Missed",
+      "/dead-letters": "Dead letters",
+      "/backfills": "Backfills",
+      "/report": "Report",
+    },
     Workers: { "/workers": "Workers" },
     Cluster: { "/cluster": "Nodes", "/audit": "Audit", "/verify": "Verify" },
     Settings: {

@@ -44,7 +44,7 @@ test("a user with the scope read sees everything, and can change nothing", LIMIT
 
 test("a user of an empty namespace sees what would be on each page", LIMIT, async () => {
   const token = await createToken("newcomer", { scopes: ["write"], namespaces: ["empty"] });
-  const pages = { schedules: "No schedules yet", firings: "No firings", missed: "Nothing was missed", "dead-letters": "No dead letters", backfills: "No backfills", audit: "No changes" };
+  const pages = { schedules: "No schedules yet", firings: "No firings", missed: "Nothing was missed", "dead-letters": "No dead letters", backfills: "No backfills", report: "No schedule matches", audit: "No changes" };
   await withPage({ token }, async (page) => {
     for (const [path, title] of Object.entries(pages)) {
       await page.goto(`/#/${path}`);

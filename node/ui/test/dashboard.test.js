@@ -11,6 +11,7 @@ import "./workers.js";
 import "./timers.js";
 import "./health.js";
 import "./incidents.js";
+import "./report.js";
 import "./holds.js";
 import "./conflicts.js";
 import "./safeguards.js";

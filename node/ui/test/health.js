@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { Cluster, waitFor } from "./cluster.js";
 import { inspect } from "./inspect.js";
-import { confirm, find, PLAIN_HOST, press, receiver, rowsOf, withPage } from "./session.js";
+import { confirm, find, hideAdvisories, PLAIN_HOST, press, receiver, rowsOf, withPage } from "./session.js";
 
 const LIMIT = { timeout: 180_000 };
 const allowed = /Failed to load resource|ERR_/;
@@ -88,6 +88,7 @@ describe("health", () => {
     await create("render/audio");
     await create("render/video");
     await open("schedules?namespace=render", async (page, context) => {
+      await hideAdvisories(page);
       await allWell(page).waitFor();
       const { id } = await trigger("render/video");
       const sentence = /^No worker for queue render-video$/;
@@ -167,6 +168,7 @@ describe("health", () => {
     const output = "No space left on device\n3 copied, 0 failed\ndone in 41s\n";
     await settle(await lease("chain/load"), { outcome: "failed", error: "exit code 1", output });
     await open("schedules?namespace=chain", async (page) => {
+      await hideAdvisories(page);
       await attention(page).getByText("chain/load failed, and blocks 2").waitFor();
       await find(page, "link", "No space left on device (exit code 1)", { exact: true }).waitFor();
       assert.equal(await attention(page).getByRole("listitem").count(), 1);
@@ -225,6 +227,7 @@ describe("health", () => {
     await run({ outcome: "succeeded", output: "error: retrying\nexported 12 rows\n" });
     await fail("psql: error: <db1> refused");
     await open("schedules?namespace=manual", async (page) => {
+      await hideAdvisories(page);
       await attention(page).getByText("psql: error: <db1> refused (exit code 2)").waitFor();
       await press(page, "Dismiss: manual/export");
       await confirm(page, "Dismiss");
@@ -292,6 +295,7 @@ describe("health", () => {
     open(
       "schedules?namespace=well",
       async (page) => {
+        await hideAdvisories(page);
         await allWell(page).waitFor();
         await waitFor("green", () => hasGreen(page));
         cluster.nodes[0].process.kill("SIGSTOP");

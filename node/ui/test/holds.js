@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { Cluster, waitFor } from "./cluster.js";
 import { inspect, violations } from "./inspect.js";
-import { confirm, dialog, field, find, message, press, receiver, withPage } from "./session.js";
+import { confirm, dialog, field, find, hideAdvisories, message, press, receiver, withPage } from "./session.js";
 
 const LIMIT = { timeout: 180_000 };
 const HOUR = 3_600_000;
@@ -283,6 +283,7 @@ describe("holds", () => {
   test("problems of the cluster need attention, and a held restore is not shown as a freeze", LIMIT, async () => {
     await create("quiet/job");
     await open("schedules?namespace=quiet", async (page) => {
+      await hideAdvisories(page);
       const allWell = page.getByText("Nothing needs attention");
       await allWell.waitFor();
       const restore = { name: "restore", state: "active", until: "2050-01-01T00:00:00Z", updated_by: "admin" };

@@ -22,6 +22,7 @@ const PAGES = {
   missed: ["missed", ["link", "shop/sync-inventory"], ["link", /no working leader for 4\d min/]],
   "dead-letters": ["dead-letters", ["link", "etl/import-orders"], /^HTTP status 500: cannot connect/],
   backfills: ["backfills", "Completed", ["progressbar", "Progress"]],
+  report: ["report", ["link", "etl/import-orders"], ["img", /: [1-9]\d* failed/], "Needs attention"],
   queues: ["queues", "worker-berlin-1", "worker-gpu-1", "media", ["link", "shop/resize-images"]],
   cluster: ["cluster", "Node 3", ["heading", "Backups"], ["heading", "Outages"], /^4\d min/],
   audit: ["audit", ["link", "ops/rotate-logs"]],

@@ -29,6 +29,7 @@ const LISTS = [
   "firings",
   "missed",
   "backfills",
+  "report",
   "workers",
   "cluster",
   "audit",

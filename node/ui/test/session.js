@@ -58,6 +58,18 @@ async function signIn(context, token) {
   assert.equal(response.status(), 200, await response.text());
 }
 
+/** Makes the cluster look as if it had no advisories, so that the start page can say "Nothing needs attention". */
+export const hideAdvisories = (page) =>
+  page.route("**/v1/overview*", async (route) => {
+    try {
+      const response = await route.fetch();
+      await route.fulfill({ response, json: { ...(await response.json()), advisories: [] } });
+    } catch {
+      // The node has stopped, or the page has closed.
+      await route.abort().catch(() => {});
+    }
+  });
+
 /** Waits until all parts of the page have their data. */
 export async function settle(page) {
   await page.getByRole("main").waitFor();

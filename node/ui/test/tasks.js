@@ -89,6 +89,8 @@ test("a phone shows six schedules with their results, and the reason of a failur
     for (let place = 0; place < 6; place++) await onScreen(strips.nth(place));
     for (const name of ["Schedules", "Upcoming", "Firings", "Workers", "Cluster", "Settings"])
       await onScreen(find(page, "link", name));
+    await press(page, "Show more");
+    await find(page, "region", "Advisories").waitFor();
 
     await find(page, "button", "Go to").click();
     await page.getByRole("combobox").fill("backup");

@@ -15,6 +15,7 @@ const LABELS = {
   pagerduty: "PagerDuty routing key",
   webhook: "Webhook URL (alerts as JSON)",
 };
+const CHAT_HINT = "It also takes the URLs of Microsoft Teams, Discord, Telegram, Google Chat, Mattermost and ntfy.";
 
 /** `at` is the place of an object `notify`. */
 export function RecipientFields({ at, events = EVENTS }: { at: string; events?: Record<string, string> }) {
@@ -27,6 +28,7 @@ export function RecipientFields({ at, events = EVENTS }: { at: string; events?: 
           at={`${at}/${channel}`}
           secretAt={`${at}/secrets/${channel}`}
           label={LABELS[channel]}
+          hint={channel === "slack" && CHAT_HINT}
         />
       ))}
       {hasWebhook(useForm().get(at)) && (

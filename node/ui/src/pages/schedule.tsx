@@ -2,7 +2,7 @@
 
 import { useEffect, useRef, useState } from "preact/hooks";
 import { type Api, get, type PageOf } from "../api/client";
-import { pathOf } from "../api/names";
+import { nameOf, pathOf } from "../api/names";
 import { capitalize, count, dateTime, day, moment, ownZone, plural, relative, zoneLabel } from "../format";
 import { type Loaded, useLast, useLive, useLoad } from "../load";
 import { firingHref, href, params, setParams } from "../router";
@@ -267,6 +267,13 @@ function HealthNotice({ schedule, onDismiss }: { schedule: Schedule; onDismiss: 
           {" "}
           · <ScheduleLink name={cause} />
         </>
+      )}
+      {reason === "failed" && schedule.status.consecutive_failures === 0 && (
+        <p>
+          The schedule stays unhealthy until you run its{" "}
+          <a href={href(["dead-letters"], { schedule: nameOf(schedule) })}>dead letters</a> again, discard them, or
+          dismiss the failure.
+        </p>
       )}
     </Notice>
   );

@@ -19,8 +19,9 @@ import { ParamSelect } from "../ui/schedule-filter";
 import { kindOf, targetText } from "../ui/targets";
 import { CommandLine } from "../ui/worker-command";
 import { loadOverview } from "../vitals";
+import { advisoriesOf } from "./schedules/advisories";
 import { Attention, loadProblems, type Problems } from "./schedules/attention";
-import { Figures } from "./schedules/figures";
+import { Figures, useLastDay } from "./schedules/figures";
 import { RANGES, type RangeName } from "./schedules/lanes";
 import { type Query, type Schedule, ScheduleList } from "./schedules/list";
 import { ScheduleTable } from "./schedules/table";
@@ -133,6 +134,7 @@ export function SchedulesPage() {
     3_000,
   );
   const counts = overview?.schedules;
+  const lastDay = useLastDay(overview, namespace);
   const { reload: reloadProblems } = useLoad(`${filters.value} ${overview?.at}`, async (signal) => {
     if (!counts) return;
     problems.value = await loadProblems({ label, namespace }, signal, counts);
@@ -171,7 +173,7 @@ export function SchedulesPage() {
   return (
     <Page
       title="Schedules"
-      aside={<Figures overview={overview} namespace={namespace} />}
+      aside={<Figures {...lastDay} namespace={namespace} />}
       actions={
         <>
           <Export name="schedules" load={loadAll} columns={EXPORTED} />
@@ -242,6 +244,8 @@ export function SchedulesPage() {
           namespace={namespace}
           actions={actions}
           reload={reloadProblems}
+          advisories={advisoriesOf(overview, lastDay.unstarted)}
+          isChecked={Boolean(overview && lastDay.unstarted)}
         />
       )}
       {schedules?.error.value && schedules.rows.value.length === 0 ? (

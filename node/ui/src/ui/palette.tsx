@@ -25,6 +25,7 @@ const SCHEDULES = 12;
 const WORDS: Record<string, string> = {
   "/upcoming": "tonight agenda next runs",
   "/firings": "runs",
+  "/report": "weekly statistics durations slower",
   "/workers": "queues",
   "/settings/maintenance": "maintenance windows freezes silences",
   "/settings/recipients": "notification channels recipients",

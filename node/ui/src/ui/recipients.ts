@@ -2,7 +2,7 @@
 
 import type { Api } from "../api/client";
 
-export const CHANNELS = { slack: "Slack", pagerduty: "PagerDuty", webhook: "a webhook" };
+export const CHANNELS = { slack: "a chat", pagerduty: "PagerDuty", webhook: "a webhook" };
 
 /** The events that send an alert, by their names in the API. */
 export const EVENTS: Record<string, string> = {

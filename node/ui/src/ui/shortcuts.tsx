@@ -4,7 +4,7 @@ import { useLayoutEffect, useState } from "preact/hooks";
 import { go } from "../router";
 import { Dialog } from "./overlays";
 
-const PAGES: Record<string, string> = { s: "schedules", u: "upcoming", f: "firings", m: "missed", d: "dead-letters", w: "workers", q: "workers", c: "cluster", a: "audit" };
+const PAGES: Record<string, string> = { s: "schedules", u: "upcoming", f: "firings", m: "missed", d: "dead-letters", r: "report", w: "workers", q: "workers", c: "cluster", a: "audit" };
 
 const HELP: [string, string][] = [
   ["Ctrl K", "Go to a schedule, page or timer"],
@@ -18,6 +18,7 @@ const HELP: [string, string][] = [
   ["g then f", "Firings"],
   ["g then m", "Missed"],
   ["g then d", "Dead letters"],
+  ["g then r", "Report"],
   ["g then w", "Workers"],
   ["g then c", "Cluster"],
   ["g then a", "Audit"],

@@ -26,6 +26,7 @@ import { StatusIcon, StatusText } from "../../ui/status";
 import { alarm, FRESH_MS } from "../../vitals";
 import { ScheduleLinks } from "../schedule/definition";
 import { WithTimes } from "../schedule/explain";
+import { Advisories } from "./advisories";
 import type { Query, Schedule, ScheduleList } from "./list";
 
 import "../../styles/attention.css";
@@ -71,15 +72,31 @@ interface Context {
   reload: () => Promise<void>;
 }
 
-export function Attention(props: Problems & Context & { list: ScheduleList }) {
-  const { incidents, omitted, schedules, loadedAt, list } = props;
+interface Verdict {
+  loadedAt: number;
+  advisories: Api["Advisory"][];
+  /** False until the advisories and the missed runs have been loaded. */
+  isChecked: boolean;
+}
+
+export function Attention(props: Problems & Context & Verdict & { list: ScheduleList }) {
+  const { incidents, omitted, schedules, list, advisories, namespace } = props;
   const [isOpen, setOpen] = useState(false);
   const rows = list.rows.value;
-  if (incidents.length === 0) return omitted === 0 && rows.length > 0 ? <AllWell loadedAt={loadedAt} /> : null;
+  const advice = <Advisories items={advisories} namespace={namespace} />;
+  if (incidents.length === 0)
+    return (
+      <>
+        {omitted === 0 && rows.length > 0 && <AllWell {...props} />}
+        {advice}
+      </>
+    );
+  // On a phone, the incidents and the advisories together would leave no room for the list.
+  const isFolded = isNarrow.value && advisories.length > 0;
   const most = isNarrow.value ? 2 : 5;
   const named = (name: string) =>
     schedules.find((schedule) => nameOf(schedule) === name) ?? rows.find((row) => row.name === name)?.schedule.value;
-  return (
+  const card = (
     <section class="card attention" aria-label="Needs attention">
       <header>
         <h2>
@@ -87,9 +104,9 @@ export function Attention(props: Problems & Context & { list: ScheduleList }) {
           {omitted > 0 && ` of ${count(incidents.length + omitted)}`}
         </h2>
         <div class="actions">
-          {incidents.length > most && (
+          {(incidents.length > most || isFolded) && (
             <Button kind="quiet" aria-expanded={isOpen} onClick={() => setOpen(!isOpen)}>
-              {isOpen ? "Show fewer" : `Show all ${count(incidents.length)}`}
+              {isOpen ? "Show fewer" : isFolded ? "Show more" : `Show all ${count(incidents.length)}`}
             </Button>
           )}
         </div>
@@ -101,15 +118,24 @@ export function Attention(props: Problems & Context & { list: ScheduleList }) {
       </ul>
     </section>
   );
+  return (
+    <>
+      {card}
+      {(isOpen || !isFolded) && advice}
+    </>
+  );
 }
 
-function AllWell({ loadedAt }: { loadedAt: number }) {
+function AllWell({ loadedAt, advisories, isChecked }: Verdict) {
   if (alarm.value) return null;
   const age = now.value - loadedAt;
+  if (age < FRESH_MS && advisories.length > 0) return null;
   return (
     <p class="all-well">
       {age < FRESH_MS ? (
-        <StatusText status="ok">Nothing needs attention</StatusText>
+        <StatusText status={isChecked ? "ok" : "waiting"}>
+          {isChecked ? "Nothing needs attention" : "Checking …"}
+        </StatusText>
       ) : (
         <StatusText status="waiting">Health not updated for {roughly(age)}</StatusText>
       )}

@@ -2,28 +2,34 @@
 
 import { type Api, get } from "../../api/client";
 import { count, duration, plural } from "../../format";
-import { useLoad } from "../../load";
+import { useLast, useLoad } from "../../load";
 import { href } from "../../router";
 
 const dayAgo = () => new Date(Date.now() - 86_400_000).toISOString();
 
-export function Figures({ overview, namespace }: { overview: Api["Overview"] | undefined; namespace: string | null }) {
+export function useLastDay(overview: Api["Overview"] | undefined, namespace: string | null) {
   // The node searches a day of its ledger for this. It starts after the overview, so that the rows do not wait for it.
   const isReady = overview !== undefined;
-  const { data: stats } = useLoad(
+  const { data: stats, error } = useLoad(
     `stats ${namespace} ${isReady}`,
     async (signal) =>
       isReady ? get<Api["Stats"]>("/v1/stats", { namespace, consistency: "stale" }, signal) : undefined,
     30_000,
   );
+  const isNext = Boolean(stats ?? error);
   const { data: unstarted } = useLoad(
-    `missed ${namespace} ${stats !== undefined} ${overview?.schedules.paused}`,
+    `missed ${namespace} ${isNext} ${overview?.schedules.paused}`,
     async (signal) => {
       const query = { namespace, after: dayAgo(), count_only: true, consistency: "stale" };
-      return stats && get<Api["MissedRuns"]>("/v1/missed", query, signal);
+      return isNext ? get<Api["MissedRuns"]>("/v1/missed", query, signal) : undefined;
     },
     30_000,
   );
+  const last = useLast(unstarted && { namespace, unstarted });
+  return { stats, unstarted: last?.namespace === namespace ? last.unstarted : undefined };
+}
+
+export function Figures({ stats, unstarted, namespace }: ReturnType<typeof useLastDay> & { namespace: string | null }) {
   if (!stats) return null;
   const { fired } = stats.totals;
   const intended = (unstarted?.intended ?? 0) + (unstarted?.paused ?? 0);

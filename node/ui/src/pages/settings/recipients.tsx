@@ -1,6 +1,7 @@
 /** The notification channels of namespaces and the cluster. */
 
 import { type Api, ApiError, send } from "../../api/client";
+import { Check } from "../../form/fields";
 import { FormDialog, ifUnchanged, invalid, useForm } from "../../form/form";
 import { NamespacePicker } from "../../form/pickers";
 import { RecipientFields, TestMessage } from "../../form/recipients";
@@ -52,6 +53,7 @@ export function Recipients() {
             <>
               {recipientsOf(item).join(", ") || "None"}
               <small>{capitalize(occasionsOf(item))}</small>
+              {item.weekly_report && <small>With the weekly report</small>}
             </>
           ),
         },
@@ -92,6 +94,7 @@ function Dialog({ item, loadStored, onSaved, onClose }: EditProps<Item>) {
         />
       )}
       <RecipientFields at="" />
+      <Check at="/weekly_report" label="Send the weekly report on Mondays at 00:00 UTC (not to PagerDuty)" />
       <Test />
     </FormDialog>
   );
@@ -99,6 +102,8 @@ function Dialog({ item, loadStored, onSaved, onClose }: EditProps<Item>) {
 
 function Test() {
   const { namespace, source: _source, updated_by: _by, etag: _etag, ...notify } = useForm().value as Item;
-  // The API tests unsaved recipients only for a namespace.
-  return <TestMessage request={{ namespace: namespace ?? "default", notify }} />;
+  // The API tests unsaved recipients only for a namespace, and as those of a schedule, which has no weekly report.
+  return (
+    <TestMessage request={{ namespace: namespace ?? "default", notify: { ...notify, weekly_report: undefined } }} />
+  );
 }
