@@ -92,7 +92,7 @@ impl Service {
         let (machine, key) = (self.cluster_handle().state(), namespace.map(Arc::from));
         if let Some(settings) = &settings {
             let old = machine.recipients().get(&key).map(|old| &*old.settings);
-            self.check_recipients(namespace, old, settings, user)?;
+            self.check_channels(namespace, old, settings, user)?;
         }
         let (settings, request) = (settings.map(Arc::new), caller.request());
         let command = SetRecipients { namespace: key.clone(), settings, condition, request, needs: Needs };
@@ -103,22 +103,34 @@ impl Service {
         self.write_named(caller, subject, Operation::SetRecipients(command), show).await
     }
 
-    /// Fails if a user cannot replace the recipients `old` of a namespace or the cluster by `new`.
+    /// Fails if a user cannot replace the recipients `old` by `new`, which are at the pointer `at` of a request.
     pub(crate) fn check_recipients(
+        &self,
+        at: &str,
+        old: Option<&NotifySettings>,
+        new: &NotifySettings,
+        user: &NamespaceFilter,
+    ) -> Result<(), Problem> {
+        let machine = self.cluster_handle().state();
+        let mut errors = NamespaceCheck::new(&machine, user).foreign_recipients(at, old, new);
+        if errors.is_empty() {
+            errors = self.validate_recipients(&machine, at, new);
+        }
+        if errors.is_empty() { Ok(()) } else { Err(Problem::validation(Code::InvalidSchedule, errors)) }
+    }
+
+    /// Like [`Service::check_recipients`] for those of a namespace or the cluster. Also fails if nothing could be sent.
+    pub(super) fn check_channels(
         &self,
         namespace: Option<&str>,
         old: Option<&NotifySettings>,
         new: &NotifySettings,
         user: &NamespaceFilter,
     ) -> Result<(), Problem> {
-        let machine = self.cluster_handle().state();
-        let mut errors = NamespaceCheck::new(&machine, user).foreign_recipients("", old, new);
-        if errors.is_empty() {
-            errors = self.validate_recipients(&machine, "", new);
-            errors.extend(self.undeliverable_address(old, new));
-            errors.extend(self.undeliverable_report(namespace, new));
-        }
-        if errors.is_empty() { Ok(()) } else { Err(Problem::validation(Code::InvalidSchedule, errors)) }
+        self.check_recipients("", old, new, user)?;
+        let error =
+            self.undeliverable_address(old, new).or_else(|| self.undeliverable_report(namespace, new));
+        error.map_or(Ok(()), |error| Err(Problem::validation(Code::InvalidSchedule, vec![error])))
     }
 
     /// Refuses a new e-mail address if there is no mail server. One that is stored already must not block other changes.

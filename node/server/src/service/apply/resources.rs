@@ -82,7 +82,7 @@ impl Service {
                 match (settings, id.name.as_deref()) {
                     (Settings::Notify(new), _) => {
                         let old = stored.recipients().get(&id.name).map(|old| &*old.settings);
-                        if let Err(problem) = self.check_recipients(id.name.as_deref(), old, new, user) {
+                        if let Err(problem) = self.check_channels(id.name.as_deref(), old, new, user) {
                             errors.merge_nested(&pointer, problem);
                         }
                     }
