@@ -27,7 +27,8 @@ impl Planner {
         let over = state.due().open_periods().take_while(|(at, _)| *at <= now).take(max);
         let uids: BTreeSet<ScheduleUid> = over.map(|(_, id)| id.uid).collect();
         for schedule in uids.into_iter().filter_map(|uid| state.schedule(uid)) {
-            self.add_open_period(state, schedule, now, tick);
+            // A run from before format version 12 can have exclusions that its schedule has lost.
+            tick.open_periods.0.push(self.next_open_period(state, schedule, now));
         }
     }
 
@@ -42,13 +43,17 @@ impl Planner {
         if schedule.definition.exclude.is_empty() || !state.has(Gate::LateStartLimits) {
             return 0;
         }
+        tick.open_periods.0.push(self.next_open_period(state, schedule, now));
+        1
+    }
+
+    fn next_open_period(&mut self, state: &MachineState, schedule: &Schedule, now: Timestamp) -> OpenPeriod {
         let planned = self.guarded(schedule, |planner, schedule| {
             let series = planner.series_of(state, schedule)?;
             Ok(open_period(schedule, &series, now, planner.options.failover_grace))
         });
         let period = planned.unwrap_or(Period { from: now + RETRY_AFTER, until: now + RETRY_AFTER });
-        tick.open_periods.0.push(OpenPeriod { uid: schedule.uid, revision: schedule.revision, period });
-        1
+        OpenPeriod { uid: schedule.uid, revision: schedule.revision, period }
     }
 }
 

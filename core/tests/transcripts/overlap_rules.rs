@@ -110,7 +110,8 @@ fn violation(machine: &Machine, may_overlap: bool) -> Option<String> {
     // An edit or a resume can bring together firings that are ready. They still get no lease at the same time.
     let is_unchanged =
         |it: &Firing| machine.schedule(it.id.uid).is_some_and(|own| own.updated_index < it.decided.index);
-    let is_active = |it: &Firing| it.phase != Phase::Blocked && is_unchanged(it);
+    // A repeated pause changes no schedule, but holds the triggers since the first one.
+    let is_active = |it: &Firing| it.phase != Phase::Blocked && !it.is_on_hold.0 && is_unchanged(it);
     let has_lease = |it: &Firing| it.lease().is_some();
     for (index, one) in machine.live_firings().enumerate().filter(|_| !may_overlap) {
         let is_rival =
