@@ -29,7 +29,7 @@ async fn a_lost_leader_is_reported_and_a_job_that_works_is_not() {
     site.status(9, &lost).await;
     site.cluster.spawn(leader);
     site.wait_for_event("cluster_recovered", &lost).await;
-    site.status(0, "Nothing needs attention").await;
+    site.status(0, "3 of 3 nodes are up").await;
     let events = site.events();
     assert!(events.iter().all(|event| event.starts_with("campanile/cluster")), "{events:#?}");
 

@@ -530,7 +530,8 @@ test("the form has every field of the API, and is accessible with all of them", 
     assert.deepEqual(
       wanted.filter((pointer) => !seen.some((one) => `${one}/`.startsWith(`${pointer}/`))),
       // The delivery field does what the preset does, and `retry.auto` is set by leaving the retries alone.
-      wanted.filter((pointer) => ["/preset", "/retry/auto"].includes(pointer)),
+      // Only a namespace or the cluster can have a weekly report.
+      wanted.filter((pointer) => ["/preset", "/retry/auto", "/notify/weekly_report"].includes(pointer)),
     );
   }),
 );
