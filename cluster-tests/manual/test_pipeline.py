@@ -25,7 +25,8 @@ def main():
         (files / "settings.yaml").write_text(resources)
         lab.campanile(*check)
 
-        lab.start_node()
+        # The files name an address, to which nothing is sent.
+        lab.start_node(env={"CAMPANILE_SMTP__HOST": "127.0.0.1", "CAMPANILE_SMTP__FROM": "jobs@example.com"})
         lab.campanile("namespace", "limit", "billing", "--schedules", "500")
         for scope in ["read", "write"]:
             token = lab.campanile("token", "create", scope, "--scope", scope, "--namespace", "billing")
