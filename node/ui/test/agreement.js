@@ -284,7 +284,7 @@ async function checkCommandLine(world, { missed, next, announced, end }) {
     const firings = await world.table("firing", "ls", "--schedule", job.name);
     const unstarted = firings.filter(([, , state]) => /^(skipped|cancelled|timed_out)/.test(state));
     assert.deepEqual(
-      unstarted.map((cells) => `${cells[6]} ${cells[2].match(/× (\d+)/)?.[1] ?? 1}`).sort(),
+      unstarted.map((cells) => `${cells[7]} ${cells[2].match(/× (\d+)/)?.[1] ?? 1}`).sort(),
       missed.items.flatMap(({ schedule, id, count }) => (schedule === job.name ? `${id} ${count}` : [])).sort(),
     );
   }
