@@ -126,6 +126,7 @@ const RESTRICTED_CRATES: &[CrateUsage] = &[
     CrateUsage {
         krate: "regex",
         inside: &[
+            "node/server/src/alerting/chat/tests.rs",
             "node/server/src/alerting/fingerprint.rs",
             "node/server/src/reports/schedule_lookup.rs",
             "node/server/src/history/error_line.rs",
