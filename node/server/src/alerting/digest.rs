@@ -192,7 +192,7 @@ impl<'a> DigestPlanner<'a> {
         let mut topics: Vec<Topic> = problems.iter().flat_map(|problem| problem.topics()).collect();
         topics.extend(matches!(kind, DigestKind::Reminder(_)).then_some(Topic::Reminder));
         let notices: Vec<_> = problems.iter().flat_map(|problem| problem.notices(self.observer)).collect();
-        let starts: Vec<_> = notices.iter().map(|it| it.notice.first_at).collect();
+        let starts: Vec<_> = problems.iter().map(|problem| problem.since()).collect();
         let id = self.id(&(&topics, starts, self.received_at(channel, topics.clone())));
         Digest { id, topics, notices, kind }
     }
@@ -243,6 +243,13 @@ impl<'a> DigestPlanner<'a> {
 }
 
 impl Open<'_> {
+    fn since(&self) -> Option<Timestamp> {
+        match self {
+            Self::Schedules(seen, _) => seen.since(),
+            Self::Cluster(problem) => Some(problem.since),
+        }
+    }
+
     fn uids(&self) -> Vec<ScheduleUid> {
         match self {
             Self::Schedules(_, schedules) => schedules.keys().copied().collect(),

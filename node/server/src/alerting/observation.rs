@@ -239,7 +239,6 @@ impl<'a> Observer<'a> {
         let failures = u64::from(schedule.consecutive_failures)
             .max(self.machine.unrepaired(schedule.uid).count() as u64);
         let notice = Notice {
-            first_at: seen.since().unwrap_or(self.now),
             firing: seen.failure().or(condition.and_then(|condition| condition.firing)),
             workers: Since(if seen.is_of_worker() { workers.to_vec() } else { Vec::new() }),
             about: Since(About {
