@@ -193,7 +193,9 @@ impl<'a> Grouping<'a> {
         let error = short_hash(&serde_json::json!(cause::find(self.observer, seen)).to_string());
         let is_new = member.errors.0.len() < MAX_ERRORS && !member.errors.0.contains(&error);
         member.errors.0.extend(is_new.then_some(error));
+        // On every worker, the successes of other machines would make each further failure of one a new series.
         let is_series = schedule.consecutive_failures >= FAILURE_SERIES
+            && !schedule.definition.target.is_for_every_worker()
             && schedule.last_success_at() > Some(member.since);
         !is_first && (is_new || is_series)
     }
