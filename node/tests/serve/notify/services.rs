@@ -1,6 +1,6 @@
 //! Tests what real services expect: their endpoints, certificates, limits and final answers.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use campanile_testkit::tls::TestCa;
@@ -40,10 +40,14 @@ fn a_mail_server_can_have_a_certificate_of_the_own_authority() {
 
 #[test]
 fn dead_addresses_are_given_up_at_once_and_pagerduty_is_tried_again_when_it_says() {
-    let (fixture, is_first) = (Fixture::new(), AtomicBool::new(true));
+    let (fixture, first, retried_after) = (Fixture::new(), OnceLock::new(), Arc::new(OnceLock::new()));
+    let second = Arc::clone(&retried_after);
     let pagerduty = Receiver::start(move |_| {
-        let mut response =
-            json_response(if is_first.swap(false, Ordering::Relaxed) { 429 } else { 202 }, json!({}));
+        let is_first = first.set(Instant::now()).is_ok();
+        if !is_first {
+            second.get_or_init(|| first.get().unwrap().elapsed());
+        }
+        let mut response = json_response(if is_first { 429 } else { 202 }, json!({}));
         response.headers.push(("retry-after", "3".into()));
         response
     });
@@ -51,12 +55,12 @@ fn dead_addresses_are_given_up_at_once_and_pagerduty_is_tried_again_when_it_says
     fixture.replace("/slack\"", &format!("/removed\"\npagerduty = \"{}\"", "a".repeat(32)));
     fixture.replace("[smtp]", &format!("[pagerduty]\nurl = \"{}\"\n[smtp]", pagerduty.url()));
     fixture.replace("[api]", "[api]\npublic_url = \"https://jobs.example.com\"");
-    let _node = fixture.start(100);
+    // A retry would come after a second. A dead address is told of the open problem again only after 30 seconds.
+    let _node = fixture.start(10);
     fixture.create_failing_job();
-    let started = Instant::now();
     fixture.run(&["schedule", "trigger", "job"]);
-    until(|| pagerduty.requests().len() == 2);
-    assert!(started.elapsed() > Duration::from_secs(3));
+    until(|| pagerduty.requests().len() >= 2 && retried_after.get().is_some());
+    assert!(retried_after.get().unwrap() >= &Duration::from_secs(3));
     let link = &pagerduty.requests()[1].body["links"][0]["href"];
     assert!(link.as_str().unwrap().starts_with("https://jobs.example.com/#/incidents/"), "{link}");
     assert_eq!(fixture.receiver.lines().iter().filter(|line| *line == "POST /removed").count(), 1);
