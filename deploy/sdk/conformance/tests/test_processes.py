@@ -1,5 +1,6 @@
 """The start and the end of a process, limits, and its way to the nodes."""
 
+import shutil
 import socket
 import time
 from contextlib import contextmanager
@@ -9,7 +10,7 @@ import pytest
 from campanile import ApiError
 from case import HOUR, SECOND, SHORT_TTL, SOON, TASK
 from drivers import LIMIT
-from lab import wait_for
+from lab import Lab, wait_for
 from traffic import Traffic
 
 
@@ -162,3 +163,25 @@ def test_a_wrong_token_ends_the_start(case):
     token.write_text("a-token-that-was-never-created")
     case.variables["CAMPANILE_TOKEN_FILE"] = str(token)
     assert case.launch().running.exception(SOON).code == "unauthenticated"
+
+
+def test_an_application_that_starts_in_the_hold_after_a_restore_logs_why_and_runs_after_the_release(case):
+    lab = case.enter_context(Lab())
+    lab.start_node()
+    token = lab.write("app.token", lab.campanile("token", "create", "app", "--scope=write,worker"))
+    lab.campanile("backup", "backup.campanile")
+    lab.node.kill()
+    shutil.rmtree(lab.node.data)
+    lab.campanile("restore", "backup.campanile", "--data", lab.node.data)
+    lab.node.start()
+    lab.node.wait_until_ready()
+
+    case.variables = {"CAMPANILE_ENDPOINT": lab.url, "CAMPANILE_TOKEN_FILE": str(token)}
+    app = case.launch()
+    wait_for("the reason in the log", lambda: b"held after a restore" in app.log.read_bytes(), SOON)
+    assert (app.health(), app.running.done()) == ("starting", False)
+
+    lab.campanile("cluster", "release", "--run")
+    wait_for("the state ready", lambda: app.health() == "ready", LIMIT)
+    case.wait_for_job(app, app.later(task="remind", delay=0))
+    app.stop()

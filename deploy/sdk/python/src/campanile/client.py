@@ -358,11 +358,11 @@ def _read(response: Response, pool: Pool) -> Any:
         if not response.is_identified and response.body != b"ok\n":
             raise _RetryableError(f"HTTP {status}, which is not from a Campanile node")
         code = "unexpected_response"
-    # 503: there is no leader. 504: the request may have taken effect. 429: too many requests, or a limit. The node
-    # sets `lasting` if waiting does not help, as with a quota that is used up.
+    # 503: there is no leader, or the cluster is held after a restore. 504: the request may have taken effect. 429: too
+    # many requests, or a limit. The node sets `lasting` if waiting does not help, as with a quota that is used up.
     if (status >= 500 or status == 429) and not problem.get("lasting"):
-        limit = f": {problem['detail']}" if status == 429 and "detail" in problem else ""
-        raise _RetryableError(f"HTTP {status} {code}{limit}")
+        reason = f": {problem['detail']}" if problem.get("detail") else ""
+        raise _RetryableError(f"HTTP {status} {code}{reason}")
     errors = [
         FieldError(error["pointer"], error["detail"], error.get("hint") or "") for error in problem.get("errors") or []
     ]
