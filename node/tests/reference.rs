@@ -113,9 +113,9 @@ fn the_page_of_the_environment_variables_is_current() {
     for variable in campanile_cli::ENV_VARIABLES {
         writeln!(body, "| `{}` | {} |", variable.name, cell(variable.description)).unwrap();
     }
-    body += "\nThe command also inherits the environment of the worker. Of the worker's own `CAMPANILE_` variables, it gets \
-             only `CAMPANILE_ENDPOINT` and `CAMPANILE_CA_FILE`, so that it can reach the cluster but never sees the \
-             worker's credentials.\n\n\
+    body += "\nThe command also inherits the environment of the worker. It never gets the worker's own `CAMPANILE_` variables, which can name its credentials. `CAMPANILE_ENDPOINT` and \
+             `CAMPANILE_CA_FILE` have the endpoints and the CA file that the worker uses, so that the command can reach the \
+             same cluster with a token of its own.\n\n\
              A command with `user` inherits only these two, `PATH`, `LANG` and `TZ`, because the others can contain secrets. \
              As in cron, it gets `HOME`, `LOGNAME`, `USER` and `SHELL` for that user.\n\n\
              To add variables of your own, set `env` or `env_file` in the [command](schedule-fields.md#targetcommand).";

@@ -17,7 +17,7 @@ pub use wire::{
 
 // Where a firing goes: webhooks, commands, queues, pings and backups, with the secrets and workers that they use.
 mod targets;
-pub use targets::{action, backup, command, ping, queue, secret, sign, target, webhook, worker};
+pub use targets::{action, backup, command, credential, ping, queue, secret, sign, target, webhook, worker};
 
 // When a schedule runs, and what happens if its runs overlap, are late or fail.
 mod rules;

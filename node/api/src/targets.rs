@@ -3,6 +3,7 @@
 pub mod action;
 pub mod backup;
 pub mod command;
+pub mod credential;
 pub mod ping;
 pub mod queue;
 pub mod secret;

@@ -224,6 +224,12 @@ impl Client {
         &self.options.endpoints
     }
 
+    /// Returns the file with the additional CA certificates that it trusts.
+    #[must_use]
+    pub fn ca_file(&self) -> Option<&std::path::Path> {
+        self.options.tls.ca_file.as_deref()
+    }
+
     /// Sends a request and retries until a node responds or the client's timeout has passed.
     ///
     /// # Errors

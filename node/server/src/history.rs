@@ -23,6 +23,7 @@ pub(crate) mod tail;
 pub(crate) mod text;
 pub(crate) mod timers;
 pub(crate) mod totals;
+mod unmasked_rows;
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -37,7 +38,7 @@ use campanile_core::model::attempt::{AttemptReport, Lease};
 use campanile_core::model::definition::ScheduleName;
 use campanile_core::model::event::{AfterAttempt, Event, EventRow as CoreRow};
 use campanile_core::model::firing::{FiringId, FiringResult};
-use campanile_core::primitives::format::Since;
+use campanile_core::primitives::format::{FormatVersion, Since};
 use campanile_core::primitives::id::{AttemptNumber, RerunNumber, ScheduleUid};
 use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_raft::{runtime, versioned};
@@ -369,8 +370,8 @@ impl<'a> HistoryReader<'a> {
     fn build(&mut self, id: FiringId, entries: &[Entry]) -> Result<Option<Firing>, Problem> {
         let mut builder = FiringBuilder::default();
         for entry in entries {
-            if let Some(row) = self.store.row_of(entry)? {
-                builder.apply_event(entry.key.position, &row);
+            if let Some(body) = self.store.body_of(entry)? {
+                builder.apply_event(entry.key.position, &self.masked_row(entry.key.position, &body)?);
             }
         }
         self.complete_firing(id, builder)
@@ -501,16 +502,15 @@ pub fn read_row(row: &Row) -> Result<CoreRow, Problem> {
 
 /// Decodes the event in the body of the row at a position.
 fn read_body(position: Position, body: &[u8]) -> Result<CoreRow, Problem> {
-    // Every report decodes rows, so this single check cancels any of them when its client disconnects.
-    cancellation::check()?;
-    versioned::decode_row(body).map_err(|error| {
-        Problem::new(Code::Internal, format!("row {position} of the ledger cannot be read: {error}"))
-    })
+    Ok(read_with_version(position, body)?.1)
 }
 
-/// Converts a row for a response.
-fn row_view(row: &Row) -> Result<ShownRow, Problem> {
-    Ok(ShownRow::of(row.position.to_string(), &read_row(row)?, &row.hash))
+fn read_with_version(position: Position, body: &[u8]) -> Result<(FormatVersion, CoreRow), Problem> {
+    // Every report decodes rows, so this single check cancels any of them when its client disconnects.
+    cancellation::check()?;
+    versioned::decode_row_with_version(body).map_err(|error| {
+        Problem::new(Code::Internal, format!("row {position} of the ledger cannot be read: {error}"))
+    })
 }
 
 /// Parses a position, `index.n`. An `index` alone is the position after all rows of that entry.

@@ -137,10 +137,10 @@ fn a_second_import_neither_pauses_nor_resumes_and_says_what_it_changes() {
 fn an_imported_service_runs_with_the_values_and_arguments_of_systemd() {
     let node = RealNode::start();
     let file = node.folder.path().join("login.env");
-    std::fs::write(&file, "PASSWORD=pa$word7&`id`\n").unwrap();
+    std::fs::write(&file, "GREETING=pa$word7&`id`\n").unwrap();
     let service = format!(
         "Type=oneshot\nEnvironmentFile={}\nWorkingDirectory=/etc\nEnvironment=\"OPTIONS=--exclude 'a b' host*\"\n\
-         ExecStart=printf [%%s] ${{PASSWORD}} $OPTIONS\nExecStart=sh -c 'exit 24'\nSuccessExitStatus=24\n\
+         ExecStart=printf [%%s] ${{GREETING}} $OPTIONS\nExecStart=sh -c 'exit 24'\nSuccessExitStatus=24\n\
          ExecStartPost=echo pruned",
         file.display()
     );

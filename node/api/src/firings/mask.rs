@@ -1,4 +1,4 @@
-//! Hides the values of secrets in the output of a job. Each byte becomes `*`, so that offsets stay valid.
+//! Hides secrets and other [credentials](crate::credential) in the output of a job. Each byte becomes `*`, so that offsets stay valid.
 //!
 //! ```text
 //!   value ─> parts: each run of 8 bytes, short lines, the password of a URL
@@ -26,6 +26,11 @@ impl Mask {
     /// Hides these values, except those that are [too short](too_short).
     pub fn new<'a>(values: impl IntoIterator<Item = &'a str>) -> Self {
         Self { parts: Parts::new(values), held: Default::default() }
+    }
+
+    /// Hides other values from now on, without losing what it holds back of a stream.
+    pub fn replace_values<'a>(&mut self, values: impl IntoIterator<Item = &'a str>) {
+        self.parts = Parts::new(values);
     }
 
     /// Returns true if there is nothing to hide.
@@ -101,14 +106,6 @@ impl std::fmt::Debug for Mask {
 pub fn too_short(value: &str) -> Option<String> {
     (value.trim().len() < MIN_PART)
         .then(|| format!("has less than {MIN_PART} bytes, so it is not masked in output; use a longer value"))
-}
-
-/// Returns the password of each URL in a text, with its escapes.
-pub fn url_passwords(text: &str) -> impl Iterator<Item = &str> {
-    text.split("://").skip(1).filter_map(|rest| {
-        let host = rest.split(|char: char| char == '/' || char.is_whitespace()).next()?;
-        Some(host.rsplit_once('@')?.0.split_once(':')?.1).filter(|password| !password.is_empty())
-    })
 }
 
 #[cfg(test)]

@@ -1,10 +1,11 @@
-//! Hides the credentials in a response from a user who cannot write them: the values of headers and variables, the query of a
-//! webhook's URL, and the URL or key of a notification channel.
+//! Hides the credentials in a response from a user who cannot write them: the values of all headers and variables, the
+//! [credentials](crate::credential) in a URL or a command line, and the URL or key of a notification channel.
 
 use crate::action::Action;
 use crate::as_of::ScheduleAsOf;
 use crate::audit::AuditEntry;
 use crate::command::Command;
+use crate::credential;
 use crate::definition::ScheduleDefinition;
 use crate::ledger::{LedgerEvent, LedgerRow};
 use crate::notify::{Notify, Recipients};
@@ -44,15 +45,14 @@ redact_fields! {
 impl Redact for Webhook {
     fn redact(&mut self) {
         self.headers.values_mut().for_each(|value| *value = REDACTED.into());
-        if let Some(end) = self.url.find(['?', '#']) {
-            self.url.replace_range(end + 1.., REDACTED);
-        }
+        self.url = credential::redact(&self.url);
     }
 }
 
 impl Redact for Command {
     fn redact(&mut self) {
         self.env.values_mut().for_each(|value| *value = REDACTED.into());
+        self.run = credential::redact(&self.run);
     }
 }
 

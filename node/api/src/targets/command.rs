@@ -9,7 +9,7 @@ use campanile_core::primitives::format::Since;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::secret::{read_values, shown_refs};
+use super::secret::{HIDDEN_VALUE, REDACTED, read_values, shown_refs};
 use super::worker::{is_one_worker, read_selection, selection_of};
 use crate::wire::object_reader::{FromJson, Json, ObjectReader};
 use crate::wire::size::ByteSize;
@@ -214,6 +214,9 @@ impl FromJson for CoreCommand {
 fn check_texts(fields: &ObjectReader<'_>, command: &CoreCommand) {
     if command.run.contains('\0') {
         fields.add_error("run", "contains a NUL character", "remove it");
+    }
+    if command.run.contains(REDACTED) {
+        fields.add_error("run", HIDDEN_VALUE.0, HIDDEN_VALUE.1);
     }
     if command.is_service.0 {
         if let Err(why) = Service::parse(&command.run) {

@@ -21,6 +21,11 @@ const DEFAULT_KEEP: Span = Span::from_secs(86_400);
 pub const MAX_SECRET_TEXT: usize = 8 * 1024;
 /// Stands for a credential in a response to a user who cannot write it. No write accepts it.
 pub const REDACTED: &str = "***hidden***";
+/// The error for a write with [`REDACTED`], and its hint.
+pub(super) const HIDDEN_VALUE: (&str, &str) = (
+    "is hidden, because it was read with a token that cannot write it",
+    "write the real value, or read it again with a token that has the scope write",
+);
 
 /// The start of a text that signs webhook requests.
 const SIGNING_PREFIX: &str = "whsec_";
@@ -130,11 +135,8 @@ impl FromJson for TextOrSecret {
     fn from_json(json: Json<'_>) -> Option<Self> {
         if !json.value().is_object() {
             let text = json.text()?;
-            if text.ends_with(REDACTED) {
-                json.add_error(
-                    "is hidden, because it was read with a token that cannot write it",
-                    "write the real value, or read it again with a token that has the scope write",
-                );
+            if text.contains(REDACTED) {
+                json.add_error(HIDDEN_VALUE.0, HIDDEN_VALUE.1);
                 return None;
             }
             return Some(Self::Text(text.into()));

@@ -1,6 +1,8 @@
 //! Reports which fields a write has changed, so that no setting is lost unnoticed. The report often ends up in the log
 //! of a script, so it never shows a value that can be a password.
 
+use campanile_api::credential;
+use campanile_api::secret::REDACTED;
 use campanile_client::{ApiRequest, Client, Error};
 use serde_json::Value;
 
@@ -108,7 +110,7 @@ pub(super) fn describe(pointer: &str, from: &Value, to: &Value) -> Vec<String> {
 }
 
 /// Returns the value of the field at a JSON pointer without what can be a password: the values of variables and headers,
-/// the addresses of notification channels, and the query and the user of each URL.
+/// the addresses of notification channels, and the credentials in each text.
 pub(super) fn redact(pointer: &str, value: &Value) -> Value {
     match value {
         Value::Null => Value::Null,
@@ -118,7 +120,7 @@ pub(super) fn redact(pointer: &str, value: &Value) -> Value {
             .collect(),
         Value::Array(items) => items.iter().map(|item| redact(pointer, item)).collect(),
         _ if is_variable(pointer) || is_channel(pointer) => HIDDEN.into(),
-        Value::String(text) => redact_urls(text).into(),
+        Value::String(text) => credential::redact(text).replace(REDACTED, HIDDEN).into(),
         Value::Bool(_) | Value::Number(_) => value.clone(),
     }
 }
@@ -129,26 +131,6 @@ fn is_variable(pointer: &str) -> bool {
 
 fn is_channel(pointer: &str) -> bool {
     matches!(pointer.trim_start_matches("/notify"), "/slack" | "/pagerduty" | "/webhook")
-}
-
-/// Hides the user and the query of the URLs in a text, such as a command line.
-fn redact_urls(text: &str) -> String {
-    let mut redacted = String::new();
-    let mut rest = text;
-    while let Some((before, after)) = rest.split_once("://") {
-        let url;
-        (url, rest) =
-            after.split_at(after.find(|it: char| it.is_whitespace() || it == '"').unwrap_or(after.len()));
-        // A single quote can be part of a query, or end the URL in a command.
-        let (url, quote) = url.strip_suffix('\'').map_or((url, ""), |url| (url, "'"));
-        let (address, query) =
-            url.split_once('?').map_or((url, String::new()), |(it, _)| (it, format!("?{HIDDEN}")));
-        let (authority, path) = address.split_at(address.find('/').unwrap_or(address.len()));
-        let host =
-            authority.rsplit_once('@').map_or(authority.to_owned(), |(_, host)| format!("{HIDDEN}@{host}"));
-        redacted += &format!("{before}://{host}{path}{query}{quote}");
-    }
-    redacted + rest
 }
 
 /// Returns the keys that either object has.
@@ -187,14 +169,14 @@ mod tests {
     }
 
     #[test]
-    fn no_url_shows_its_query_or_its_user() {
+    fn no_url_shows_its_query_or_its_password() {
         let [from, to] = ["old", "new"].map(|key| {
             json!({"url": format!("https://a/hook?token={key}"), "run": format!("curl 'https://u:{key}@{key}/?k={key}' -f")})
         });
         let mut lines = describe("", &from, &to);
         lines.sort();
         let expected = [
-            r#"/run: "curl 'https://***@old/?***' -f" -> "curl 'https://***@new/?***' -f""#,
+            r#"/run: "curl 'https://u:***@old/?***' -f" -> "curl 'https://u:***@new/?***' -f""#,
             r#"/url: "https://a/hook?***" changed in its hidden part"#,
         ];
         assert_eq!(lines, expected);

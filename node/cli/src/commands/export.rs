@@ -19,7 +19,7 @@ pub(super) fn require_complete(items: &[Value], alternative: &str) -> Result<(),
 
 fn is_redacted(value: &Value) -> bool {
     match value {
-        Value::String(text) => text.ends_with(REDACTED),
+        Value::String(text) => text.contains(REDACTED),
         Value::Array(items) => items.iter().any(is_redacted),
         Value::Object(fields) => fields.values().any(is_redacted),
         Value::Null | Value::Bool(_) | Value::Number(_) => false,

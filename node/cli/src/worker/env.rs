@@ -1,17 +1,18 @@
 //! Environment variables of a command.
 //!
-//! A command inherits the environment of the worker, except the `CAMPANILE_` variables. Only the endpoint and
-//! the CA stay. A command with a user inherits only a few variables, as in cron, and so does a service.
+//! A command inherits the environment of the worker, except the `CAMPANILE_` variables. It is told the endpoints
+//! and the CA file that its worker uses. A command with a user inherits only a few variables, as in cron, and so does a service.
 
-use std::ffi::OsStr;
+use std::ffi::{OsStr, OsString};
 use std::process::Command;
 
 use campanile_api::lease::LeasedFiring;
+use campanile_client::Client;
 
 use super::users::Account;
 
-/// Variables that are kept, because the command may call the API with its own token.
-const SHARED: [&str; 2] = ["CAMPANILE_ENDPOINT", "CAMPANILE_CA_FILE"];
+/// The variables of a [`Cluster`].
+const OF_CLUSTER: [&str; 2] = ["CAMPANILE_ENDPOINT", "CAMPANILE_CA_FILE"];
 /// The variables that a command with a user inherits. Others can contain secrets of the worker.
 const INHERITED_BY_USERS: [&str; 3] = ["PATH", "LANG", "TZ"];
 /// The `PATH` of systemd. It looks for the programs of a service there, whatever their `PATH` is.
@@ -130,11 +131,37 @@ pub const ENV_VARIABLES: [EnvVariable; 18] = [
     },
 ];
 
+/// The endpoints and the CA file of a worker, so that its commands can call the same cluster with their own tokens.
+#[derive(Debug)]
+pub(super) struct Cluster([Option<OsString>; 2]);
+
+impl Cluster {
+    pub(super) fn of(client: &Client) -> Self {
+        let endpoints: Vec<_> = client.endpoints().iter().map(ToString::to_string).collect();
+        // A command can have another working directory.
+        let ca_file = client.ca_file().and_then(|file| std::path::absolute(file).ok());
+        Self([Some(endpoints.join(",").into()), ca_file.map(Into::into)])
+    }
+
+    /// Replaces the inherited values, which can be those of another cluster. Those that the schedule sets stay.
+    pub(super) fn set_variables(&self, command: &mut Command) {
+        for (name, value) in OF_CLUSTER.into_iter().zip(&self.0) {
+            if command.get_envs().any(|(own, value)| own == name && value.is_some()) {
+                continue;
+            }
+            match value {
+                Some(value) => command.env(name, value),
+                None => command.env_remove(name),
+            };
+        }
+    }
+}
+
 /// Sets the environment of a scheduled command, without its own variables.
 pub(super) fn prepare(command: &mut Command, leased: &LeasedFiring, account: Option<&Account>) {
     let is_service = leased.command.as_ref().is_some_and(|given| given.systemd);
     if is_service || account.is_some() {
-        inherit(command.env_clear(), INHERITED_BY_USERS.into_iter().chain(SHARED));
+        inherit(command.env_clear(), INHERITED_BY_USERS.into_iter());
     }
     if is_service {
         command.env("PATH", SERVICE_PATH);
@@ -174,7 +201,7 @@ pub(super) fn set_variables(command: &mut Command, leased: &LeasedFiring) {
 /// node on the same machine, and variables of another firing if this worker is itself run by a worker.
 fn is_withheld(name: &OsStr) -> bool {
     let name = name.to_string_lossy();
-    name.starts_with("CAMPANILE_") && !SHARED.contains(&&*name)
+    name.starts_with("CAMPANILE_") && !OF_CLUSTER.contains(&&*name)
 }
 
 #[cfg(test)]

@@ -8,9 +8,10 @@
 //!
 //! It runs as the user of the worker. It reads no file with more rights than the worker would give a command.
 //!
-//! No exit code can say that nothing has started, because a command can have any. So the launcher gets a pipe as its
-//! standard error, on which it sends [`REFUSAL`], and which no command inherits.
+//! No exit code can say that nothing has started, because a command can have any. And only the launcher knows the credentials in
+//! the files, which the supervisor has to mask. So there is a [`channel`] between them.
 
+pub(super) mod channel;
 mod conditions;
 mod env_file;
 mod service;
@@ -24,9 +25,11 @@ use std::os::fd::AsFd;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{Command, ExitCode};
+use std::sync::Arc;
 
 use campanile_api::command::Command as ScheduledCommand;
 use campanile_api::command::service::Service;
+use campanile_api::credential;
 use campanile_core::model::attempt::{MAX_OUTPUT, tail};
 use serde::{Deserialize, Serialize};
 
@@ -40,8 +43,6 @@ const LAUNCH: &str = "launch-command";
 const PLAN: &str = "CAMPANILE_LAUNCH";
 /// The exit code for a command that cannot be started.
 const NOT_STARTED: u8 = 127;
-/// Tells the supervisor that nothing has started. The reason can follow. No warning of the dynamic linker has this character.
-pub(super) const REFUSAL: char = '\0';
 
 /// How a launcher ends.
 struct Exit {
@@ -61,6 +62,8 @@ pub(super) struct Launch {
     identity: Option<Identity>,
     /// True if the worker would also run a command as its own user.
     has_worker_rights: bool,
+    #[serde(skip)]
+    supervisor: Option<Arc<channel::Sender>>,
 }
 
 impl Launch {
@@ -86,7 +89,7 @@ impl Launch {
         let identity = Identity::look_up(account, service.group.as_deref(), has_worker_rights).await?;
         let stdin = given.stdin.chars().take(1).collect();
         let command = ScheduledCommand { env: BTreeMap::new(), stdin, ..given.clone() };
-        Ok(Self { command, account: account.cloned(), identity, has_worker_rights })
+        Ok(Self { command, account: account.cloned(), identity, has_worker_rights, supervisor: None })
     }
 
     /// Returns the process of the launcher. `prepare` sets the variables that the command inherits.
@@ -128,7 +131,16 @@ impl Launch {
         if !self.command.env_file.is_empty() {
             let dialect =
                 if self.command.systemd { env_file::Dialect::Systemd } else { env_file::Dialect::Dotenv };
-            variables.extend(self.read(|| env_file::read_all(&self.command.env_file, dialect))?);
+            let of_files = self.read(|| env_file::read_all(&self.command.env_file, dialect))?;
+            let mut credentials: Vec<_> =
+                of_files.iter().flat_map(|(name, value)| credential::in_variable(name, value)).collect();
+            credentials.retain(|value| credential::is_masked(value));
+            if let Some(supervisor) = &self.supervisor {
+                supervisor
+                    .send_credentials(&credentials)
+                    .map_err(|error| format!("the supervisor is gone: {error}"))?;
+            }
+            variables.extend(of_files);
         }
         Ok(variables)
     }
@@ -183,16 +195,17 @@ pub(super) fn is_launcher(command: &Command) -> bool {
 /// Runs a launcher if a supervisor has started this process as one.
 pub(super) fn launch_if_asked() -> Option<ExitCode> {
     std::env::args_os().nth(1).filter(|first| first == LAUNCH)?;
-    let supervisor = io::stderr().as_fd().try_clone_to_owned().map(File::from);
-    let launch = Launch::received();
+    let pipe = io::stderr().as_fd().try_clone_to_owned().map(File::from);
+    let supervisor = pipe.ok().map(|pipe| Arc::new(channel::Sender(pipe)));
+    let launch = Launch::received().map(|launch| Launch { supervisor: supervisor.clone(), ..launch });
     let is_supervised = launch.is_ok() && rustix::stdio::dup2_stderr(io::stdout()).is_ok();
     let is_service = launch.as_ref().is_ok_and(|launch| launch.command.systemd);
     let exit = launch.and_then(Launch::run).inspect_err(|why| log_to_output(why));
     // As in systemd, the error of a service is its exit code.
     let why = exit.as_ref().err().filter(|_| !is_service).map_or("", |why| tail(why, MAX_OUTPUT)).to_owned();
     let exit = exit.unwrap_or(Exit { code: NOT_STARTED, is_refusal: true });
-    if exit.is_refusal && is_supervised {
-        let _ = supervisor.and_then(|mut pipe| write!(pipe, "{REFUSAL}{why}"));
+    if let Some(supervisor) = supervisor.filter(|_| exit.is_refusal && is_supervised) {
+        let _ = supervisor.send_refusal(&why);
     }
     Some(exit.code.into())
 }

@@ -8,6 +8,7 @@ use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::process::{Command, ExitStatus};
 use std::time::Duration;
 
+use campanile_api::credential;
 use campanile_api::lease::LeasedFiring;
 use campanile_api::mask::Mask;
 use campanile_api::policy::RetryOnCodes;
@@ -24,6 +25,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::cgroup::Cgroup;
+use super::launcher::channel;
 use super::limits::{Limit, Limits};
 use super::messages::{ALLOW_HUGE_PAGES, Ending, Settings};
 use super::printer::Printer;
@@ -32,7 +34,7 @@ use super::program::Program;
 use super::shutdown::StopOrders;
 use super::tree::{MARK, Reaper, Tree, still_running, with_unstopped};
 use super::users::Account;
-use super::{launcher, os_limits, platform};
+use super::{env, launcher, os_limits, platform};
 use crate::terminal::io::wall_clock;
 
 /// The exit code of a shell for a command that it cannot start.
@@ -54,6 +56,7 @@ const MAX_LINE: usize = 64 * 1024;
 pub(super) struct Runner {
     pub(super) settings: Settings,
     pub(super) id: String,
+    pub(super) cluster: env::Cluster,
     /// The supervisor is in it until the command has started.
     pub(super) cgroup: Option<Cgroup>,
     pub(super) restores_huge_pages: bool,
@@ -70,8 +73,7 @@ pub(super) struct Running {
     tree: Tree,
     input: pipe::Sender,
     output: pipe::Receiver,
-    /// Where its launcher says that nothing has started.
-    refusal: Option<PipeReader>,
+    launcher: channel::Receiver,
     /// The CPU time that the cgroup had before.
     cpu_before: Duration,
 }
@@ -121,12 +123,12 @@ impl Runner {
             (pipe::Sender::from_owned_fd(input.into())?, pipe::Receiver::from_owned_fd(output.into())?);
         // One pipe for both streams keeps the order of the writes. The group keeps `kill 0` away from the supervisor.
         command.stdin(stdin).stderr(stdout.try_clone()?).stdout(stdout).process_group(0).env(MARK, &self.id);
-        let mut refusal = None;
+        self.cluster.set_variables(&mut command);
+        let mut launcher = channel::Receiver::default();
         if launcher::is_launcher(&command) {
             let (reader, writer) = io::pipe()?;
-            rustix::io::ioctl_fionbio(&reader, true)?;
             command.stderr(writer);
-            refusal = Some(reader);
+            launcher = channel::Receiver::new(reader)?;
         }
         let (reaper, cpu_before) =
             (Reaper::new()?, self.cgroup.as_ref().and_then(Cgroup::cpu_time).unwrap_or_default());
@@ -149,7 +151,7 @@ impl Runner {
             tree: Tree::new(pid, reaper),
             input,
             output,
-            refusal,
+            launcher,
             cpu_before,
         })
     }
@@ -161,7 +163,7 @@ impl Runner {
         holder: &Holder,
         archive: Option<mpsc::Sender<Vec<u8>>>,
     ) -> (Ending, Option<StopReason>) {
-        let Running { began, mut tree, input, output, refusal, cpu_before, .. } = running;
+        let Running { began, mut tree, input, output, launcher, cpu_before, .. } = running;
         let (job, leased) = (holder.job(), holder.job().leased());
         // With the supervisor in it, the cgroup must be neither limited nor killed.
         let cgroup = self.cgroup.as_ref().filter(|cgroup| cgroup.release(0).is_ok());
@@ -172,24 +174,24 @@ impl Runner {
         let mut reader = AbortOnDropHandle::new(tokio::spawn(forward_output(
             output,
             print,
-            secrets_of(leased),
+            (credentials_of(leased), launcher),
             job.output().clone(),
             archive,
         )));
         let ended = tokio::select! {
             biased;
-            status = ended(&mut tree, &mut reader) => limits.hit_in_kernel().map(StopCause::Limit).map_or(Ok(status), Err),
+            end = ended(&mut tree, &mut reader) => limits.hit_in_kernel().map(StopCause::Limit).map_or(Ok(end), Err),
             cause = self.wait_for_stop_cause(holder, &limits) => Err(cause),
         };
         let took = began.elapsed();
-        if let (Ok(status), Some(why)) = (&ended, refusal.and_then(read_refusal)) {
+        if let Ok((status, Some(why))) = ended {
             let outcome = match why.is_empty() {
-                true => outcome(*status, &[], leased.retry_on.as_ref()),
+                true => outcome(status, &[], leased.retry_on.as_ref()),
                 false => failure(NOT_STARTED, why, leased.retry_on.as_ref()),
             };
             return (outcome.refused().into(), None);
         }
-        let cause = match ended {
+        let cause = match ended.map(|(status, _)| status) {
             Ok(status) if timeout(shutdown_wait(status, took), self.orders.requested()).await.is_ok() => {
                 StopCause::Worker
             }
@@ -260,21 +262,13 @@ impl Runner {
     }
 }
 
-/// Returns the reason if a launcher that has ended has started nothing. It can be empty.
-fn read_refusal(mut pipe: PipeReader) -> Option<String> {
-    let mut sent = Vec::new();
-    // The pipe does not block, so this can end with an error.
-    let _ = io::Read::read_to_end(&mut pipe, &mut sent);
-    Some(String::from_utf8_lossy(&sent).split_once(launcher::REFUSAL)?.1.to_owned())
-}
-
-/// Returns the mask for the values of the secrets that a command gets.
-fn secrets_of(leased: &LeasedFiring) -> Mask {
-    let values = leased
-        .command
-        .iter()
-        .flat_map(|command| command.secret_env.keys().filter_map(|name| command.env.get(name)));
-    Mask::new(values.map(String::as_str))
+/// Returns what to mask in the output of a command: its secrets, and the other credentials in its definition.
+fn credentials_of(leased: &LeasedFiring) -> Vec<String> {
+    let Some(command) = &leased.command else { return Vec::new() };
+    let secrets = command.secret_env.keys().filter_map(|name| command.env.get(name));
+    let in_variables = command.env.iter().flat_map(|(name, value)| credential::in_variable(name, value));
+    let others = in_variables.chain(credential::in_command_line(&command.run));
+    secrets.cloned().chain(others.filter(|value| credential::is_masked(value)).map(str::to_owned)).collect()
 }
 
 /// Returns a pipe that the user of the command can open again.
@@ -293,8 +287,11 @@ fn write_stdin(mut stdin: pipe::Sender, input: Vec<u8>) -> AbortOnDropHandle<()>
     }))
 }
 
-/// Waits for the end of the first process and of the output.
-async fn ended(tree: &mut Tree, reader: &mut AbortOnDropHandle<()>) -> ExitStatus {
+/// Waits for the end of the first process and of the output. Also returns the reason if a launcher has started nothing.
+async fn ended(
+    tree: &mut Tree,
+    reader: &mut AbortOnDropHandle<Option<String>>,
+) -> (ExitStatus, Option<String>) {
     let status = tree.status().await;
     // Meanwhile, collect the background processes that end.
     let collect = async {
@@ -303,7 +300,7 @@ async fn ended(tree: &mut Tree, reader: &mut AbortOnDropHandle<()>) -> ExitStatu
     };
     tokio::select! {
         biased;
-        _ = reader => status,
+        refusal = reader => (status, refusal.ok().flatten()),
         never = collect => never,
     }
 }
@@ -355,20 +352,32 @@ fn failure(code: i32, why: String, retry_on: Option<&RetryOnCodes>) -> Outcome {
 }
 
 /// Reads `from` to its end, adds it to `output` and `archive`, and passes it to `print`. That gets whole lines, so that
-/// lines of parallel commands do not mix. None of them gets what `mask` hides.
+/// lines of parallel commands do not mix. None of them gets the `credentials`, or those that the launcher names.
+/// Returns the refusal of the launcher.
 async fn forward_output(
     mut from: impl AsyncRead + Unpin,
     mut print: Option<impl FnMut(&[u8])>,
-    mut mask: Mask,
+    (credentials, mut launcher): (Vec<String>, channel::Receiver),
     output: JobOutput,
     mut archive: Option<mpsc::Sender<Vec<u8>>>,
-) {
+) -> Option<String> {
+    let mut mask = Mask::new(credentials.iter().map(String::as_str));
     let (mut chunk, mut line) = (Vec::new(), Vec::new());
     let mut has_ended = false;
     while !has_ended {
         // A read error ends the stream. The output until then is kept.
         chunk.reserve(CHUNK);
-        has_ended = !from.read_buf(&mut chunk).await.is_ok_and(|read| read > 0);
+        has_ended = tokio::select! {
+            biased;
+            read = from.read_buf(&mut chunk) => !read.is_ok_and(|read| read > 0),
+            () = launcher.readable() => false,
+        };
+        if launcher.receive() {
+            mask.replace_values(credentials.iter().chain(&launcher.credentials()).map(String::as_str));
+        }
+        if chunk.is_empty() && !has_ended {
+            continue;
+        }
         if !mask.is_empty() {
             chunk = if has_ended { mask.finish() } else { mask.push(&chunk) };
         }
@@ -396,6 +405,7 @@ async fn forward_output(
         line.push(b'\n');
         print(&line);
     }
+    launcher.refusal()
 }
 
 #[cfg(test)]
@@ -473,7 +483,7 @@ mod tests {
         let mut printed = Vec::new();
         let print = |lines: &[u8]| printed.push(String::from_utf8_lossy(lines).into_owned());
         let from = (&b"one\ntw"[..]).chain(&b"o\nthr"[..]);
-        forward_output(from, Some(print), Mask::default(), JobOutput::default(), None).await;
+        forward_output(from, Some(print), Default::default(), JobOutput::default(), None).await;
         assert_eq!(printed, ["one\n", "two\n", "thr\n"]);
     }
 }

@@ -175,6 +175,7 @@ impl<'a> Supervisor<'a> {
             runner: Runner {
                 settings,
                 id: assignment.id.clone(),
+                cluster: super::env::Cluster::of(&client),
                 cgroup,
                 restores_huge_pages,
                 stdout,

@@ -4,6 +4,7 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
+use campanile_api::credential;
 use campanile_api::firing::Firing;
 use campanile_api::health::Health;
 use campanile_api::ledger::hex;
@@ -222,7 +223,7 @@ pub(super) fn event(unsent: &UnsentNotice, waits: Waits<'_>) -> NotifyEvent {
             .filter(|all| notice.kind == NoticeKind::Failed && u64::from(*all) > unsent.count),
         reason: reason(waits, notice, time_zone),
         error: None,
-        command: target.and_then(Target::command).map(|command| command.run.to_string()),
+        command: target.and_then(Target::command).map(|command| credential::redact(&command.run)),
         url: target.and_then(public_url),
         earlier_revision: None,
         machine: None,
@@ -303,7 +304,7 @@ fn with_own_target(event: NotifyEvent, records: &HistoryStore, schedule: &Schedu
         return event;
     };
     let target = &earlier.definition.target;
-    let command = target.command().map(|command| command.run.to_string());
+    let command = target.command().map(|command| credential::redact(&command.run));
     NotifyEvent { command, url: public_url(target), earlier_revision: Some(earlier.revision), ..event }
 }
 
@@ -381,11 +382,15 @@ fn workers(machine: &Machine, notice: &Notice) -> Vec<String> {
     all.filter(|name| !holds_for_some || still_holds(name)).map(ToString::to_string).collect()
 }
 
-/// Returns the URL of a webhook without the parts that often contain a password or a token.
+/// Returns the URL of a webhook without its query and its credentials.
 fn public_url(target: &Target) -> Option<String> {
     let Target::Webhook(webhook) = target else { return None };
     let url = Url::parse(&webhook.url).ok()?;
-    Some(format!("{}://{}", url.scheme(), &url[Position::BeforeHost..Position::AfterPath]))
+    Some(credential::redact(&format!(
+        "{}://{}",
+        url.scheme(),
+        &url[Position::BeforeHost..Position::AfterPath]
+    )))
 }
 
 /// Returns the command that ends a wait for a paused worker.

@@ -7,6 +7,7 @@ mod output;
 use std::sync::Arc;
 use std::time::Duration;
 
+use campanile_api::credential;
 use campanile_api::lease_id::LeaseId;
 use campanile_api::mask::Mask;
 use campanile_api::sign::SigningKey;
@@ -112,7 +113,9 @@ impl WebhookSender {
             headers::add_secrets(&mut outgoing.headers, &secrets).map_err(invalid)?;
             // Error pages and redirects often repeat the path or the query.
             let of_url = webhook.secret_url.0.is_some().then(|| &outgoing.url[Position::BeforePath..]);
-            let mask = Mask::new(secrets.iter().map(|(_, value)| value.expose()).chain(of_url));
+            let credentials = credential::of_target(&request.firing.definition.target);
+            let mask =
+                Mask::new(secrets.iter().map(|(_, value)| value.expose()).chain(of_url).chain(credentials));
             Ok((outgoing, mask))
         });
         // Release the state now, or each slow request would keep an old version of every changed schedule alive.

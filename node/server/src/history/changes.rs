@@ -1,7 +1,7 @@
 //! Reads the changes of a schedule, newest first, from any log index backwards. They give its definitions, and its
 //! state at an earlier log entry: the scan goes back until both the definition and the state are known.
 
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Deref};
 use std::sync::Arc;
 
 use campanile_api::page::{Page, decode_page_token, encode_page_token};
@@ -93,9 +93,11 @@ impl HistoryStore {
 
     /// Reads the row of an index entry; `None` if retention has dropped it.
     pub(crate) fn row_of(&self, entry: &Entry) -> Result<Option<CoreRow>, Problem> {
-        let body = self.ledger.fetch(entry.key.position, entry.location);
-        let body = body.map_err(|error| unreadable_ledger(&error))?;
-        body.map(|body| read_body(entry.key.position, &body)).transpose()
+        self.body_of(entry)?.map(|body| read_body(entry.key.position, &body)).transpose()
+    }
+
+    pub(super) fn body_of(&self, entry: &Entry) -> Result<Option<impl Deref<Target = [u8]>>, Problem> {
+        self.ledger.fetch(entry.key.position, entry.location).map_err(|error| unreadable_ledger(&error))
     }
 
     /// Returns the newest row up to the entry at `index` that contains the whole definition of a schedule.

@@ -12,10 +12,7 @@ use campanile_core::machine::Machine;
 use campanile_storage::ledger::{Hash, LedgerReader, Position, RecordLocation, Row, Scan, chain_hash};
 
 use super::event_filter::EventFilter;
-use super::{
-    HistoryReader, HistoryStore, MAX_SCANNED_ROWS, PAGE_BYTES, ShownRow, read_row, row_view,
-    unreadable_ledger,
-};
+use super::{HistoryReader, HistoryStore, MAX_SCANNED_ROWS, PAGE_BYTES, ShownRow, unreadable_ledger};
 
 /// The maximum number of rows in one page, and the maximum bytes of their bodies. A slow reader keeps this much in
 /// memory.
@@ -218,13 +215,20 @@ pub(super) fn show_matching(
     event_filter: &mut EventFilter,
     read: &[Row],
 ) -> Result<Vec<ShownRow>, Problem> {
-    if event_filter.is_unfiltered() {
-        return read.iter().map(row_view).collect();
-    }
     let mut reader = HistoryReader::new(store, machine);
+    if event_filter.is_unfiltered() {
+        let show = |row: &Row| {
+            Ok(ShownRow::of(
+                row.position.to_string(),
+                &reader.masked_row(row.position, &row.body)?,
+                &row.hash,
+            ))
+        };
+        return read.iter().map(show).collect();
+    }
     let mut wanted = Vec::new();
     for row in read {
-        let decoded = read_row(row)?;
+        let decoded = reader.masked_row(row.position, &row.body)?;
         let uid = reader.schedule_of(&decoded.event)?;
         if event_filter.matches(&decoded.event, uid, |uid| reader.name_of(uid))? {
             wanted.push(ShownRow::of(row.position.to_string(), &decoded, &row.hash));

@@ -7,10 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use campanile_api::credential;
 use campanile_api::dead_letter::{
     DeadLetter, DeadLetterFilter, DiscardDeadLettersResponse, RerunDeadLettersRequest,
     RerunDeadLettersResponse, RerunFailure, RerunFiring,
 };
+use campanile_api::mask::Mask;
 use campanile_api::page::{Page, decode_page_token, encode_page_token};
 use campanile_api::payload::Payload;
 use campanile_api::problem::Problem;
@@ -146,7 +148,13 @@ impl Service {
                 Some(_) => (payload.or_else(|| letter.payload.0.clone()?.map(Payload)), false),
                 None => (None, has_recovered_from(machine, letter)),
             };
-            Ok(DeadLetter { error_line, succeeded_since, payload, ..DeadLetter::of(letter) })
+            let shown = DeadLetter::of(letter);
+            // An earlier release has stored the error with its credentials.
+            let targets =
+                machine.schedule(letter.firing.uid).into_iter().flat_map(|it| it.definition.targets());
+            let error =
+                shown.error.as_ref().map(|it| Mask::new(targets.flat_map(credential::of_target)).error(it));
+            Ok(DeadLetter { error, error_line, succeeded_since, payload, ..shown })
         };
         Ok(Page { items: page.into_iter().map(shown).collect::<Result<_, Problem>>()?, next_page_token })
     }

@@ -12,6 +12,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use campanile_api::credential;
 use campanile_api::firing::Attempt;
 use campanile_api::lease_id::LeaseId;
 use campanile_api::mask::Mask;
@@ -109,7 +110,7 @@ impl Outputs {
             let detail = "the attempt has ended and was reported; its output is not accepted any more";
             return Err(Problem::new(Code::LeaseLost, detail));
         }
-        let written = match self.secret_mask(lease.firing) {
+        let written = match self.mask(lease.firing) {
             Some(mask) => store.write(lease, offset, mask.output(bytes.as_ref()), skip).await,
             None => store.write(lease, offset, bytes, skip).await,
         };
@@ -119,16 +120,18 @@ impl Outputs {
         Ok(OutputProgress { next })
     }
 
-    /// Returns the mask for the secrets of a firing, if it has any. `campanile worker` has applied it already; other
-    /// holders of a lease may not.
-    pub(super) fn secret_mask(&self, id: FiringId) -> Option<Mask> {
+    /// Returns the mask for the secrets and other credentials of a firing, if it has any. `campanile worker` has applied it
+    /// already; other holders of a lease may not.
+    pub(super) fn mask(&self, id: FiringId) -> Option<Mask> {
         let machine = self.replica.cluster.state();
         let current_definition = || machine.schedule(id.uid).map(|schedule| &schedule.definition);
         let definition = machine.firing(id).map(|firing| &firing.definition).or_else(current_definition)?;
-        let names = definition.target.secret_refs().filter(|refs| !refs.is_empty())?.values();
-        let values: Vec<_> =
+        let names = definition.target.secret_refs().into_iter().flat_map(|refs| refs.values());
+        let secrets: Vec<_> =
             names.flat_map(|name| self.secret_cipher.values(&machine, name, self.replica.now())).collect();
-        Some(Mask::new(values.iter().map(SecretText::expose)))
+        let mut values = credential::of_target(&definition.target);
+        values.extend(secrets.iter().map(SecretText::expose));
+        (!values.is_empty()).then(|| Mask::new(values))
     }
 
     /// Returns the part of a reported output that is kept in the log. If that is not all of it, this node
@@ -230,6 +233,10 @@ impl Outputs {
     ) -> Result<AttemptOutput, Problem> {
         let lease = LeaseId { firing: query.firing, attempt: AttemptNumber(attempt.number) };
         let (mut output, missing) = self.best_copy(lease, query.from).await;
+        // A value can be split between two writes, and an earlier release has stored credentials as they were.
+        if let Some(mask) = self.mask(query.firing) {
+            output.parts.iter_mut().for_each(|part| part.bytes = mask.output(&part.bytes));
+        }
         let (has_copy, reported) = (output.total > 0, attempt.output.as_deref().unwrap_or_default());
         let is_cut = is_cut(reported);
         // A replacement character is longer than the byte that it replaces, so the offsets after it are

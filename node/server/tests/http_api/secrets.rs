@@ -1,9 +1,10 @@
 //! Tests secrets over HTTP: no response contains a secret, not even an error about an invalid one.
 
+use campanile_core::model::attempt::AttemptResult;
 use campanile_core::primitives::time::Span;
 use serde_json::{Value, json};
 
-use crate::fake_api::{Api, Response, schedule};
+use crate::fake_api::{Api, Response, minutely_with, schedule};
 
 const PATH: &str = "/v1/secrets/hook";
 /// Two secrets for tests. The first one is "campanile-tests-first-key-000001".
@@ -133,4 +134,28 @@ async fn secret_writes_check_their_preconditions_and_debug_output_hides_the_secr
     }
     let none = api.send("PUT", "/v1/secrets/none", &[("if-match", &tag)], &body).await;
     assert_eq!(none.problem(), (412, "version_conflict"));
+}
+
+#[tokio::test]
+async fn a_credential_that_the_previous_release_has_stored_in_an_error_is_masked_when_it_is_read() {
+    let api = Api::at_version(11);
+    let job = |key: &str| {
+        minutely_with(
+            &json!({"target": {"webhook": {"url": "https://a.example", "headers": {"x-key": key}}}}),
+        )
+    };
+    // Each attempt fails with the error "no database".
+    assert_eq!(api.put("/v1/schedules/a/job", &job("database")).await.status, 201);
+    api.next_minute();
+    api.log.work(AttemptResult::Failed);
+    let check = async |paths: &[&str]| {
+        for path in paths {
+            let shown = api.get(path).await.text;
+            assert!(shown.contains("no ********") && !shown.contains("no database"), "{path}: {shown}");
+        }
+    };
+    check(&["/v1/dead_letters", "/v1/schedules/a/job"]).await;
+    // The ledger knows the earlier definition.
+    assert_eq!(api.put("/v1/schedules/a/job", &job("another")).await.status, 200);
+    check(&["/v1/firings", "/v1/ledger", "/v1/ledger?namespace=a"]).await;
 }

@@ -1,7 +1,7 @@
 //! The parts of secret values, and the search for them.
 
 use super::escape::{self, Escape, NoEscape, unescape};
-use super::url_passwords;
+use crate::targets::credential::url_passwords;
 
 /// The minimum length of a value, a line or a password that is hidden, in bytes.
 pub(super) const MIN_PART: usize = 4;

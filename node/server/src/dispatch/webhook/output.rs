@@ -18,7 +18,7 @@ const READ_LIMIT: u64 = 1 << 20;
 /// Maximum time for storing a body. The result must be reported before the lease ends.
 const STORE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Returns the response body without the secrets of the request, and the error if it could not be read completely.
+/// Returns the response body without the credentials of the request, and the error if it could not be read completely.
 pub(super) async fn read(
     body: &mut BoxStream<'static, Result<Bytes, String>>,
     mut mask: Mask,

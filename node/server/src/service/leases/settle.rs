@@ -172,7 +172,7 @@ impl Leases {
             (Some(leased_at), Some(Rfc3339(started_at))) => started_at.min(now).max(leased_at),
             _ => leased_at.unwrap_or(log_time),
         };
-        let (error, output) = match self.outputs.secret_mask(lease.firing) {
+        let (error, output) = match self.outputs.mask(lease.firing) {
             Some(mask) => {
                 let output = mask.output(request.output.as_bytes());
                 (mask.error(&request.error), String::from_utf8_lossy(&output).into_owned())
