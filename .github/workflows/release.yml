@@ -122,7 +122,7 @@ jobs:
       - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
       - uses: actions/setup-node@v6
         with: {node-version: 24}
-      - run: make ui
+      - run: make manual ui
       - run: cargo build --profile dist --locked -p campanile --bin campanile
       - run: deploy/build-archive.sh target/dist/campanile release
       - name: Install the archive

@@ -28,7 +28,7 @@ use crate::machine::command::{Decision, OnTime, PauseEnd, Tick};
 use crate::model::definition::{CatchUp, Definition, FAILOVER_GRACE, Jitter, Overlap};
 use crate::model::firing::{FiringKind, MayHaveRun};
 use crate::model::schedule::{Schedule, ScheduleState};
-use crate::primitives::format::Since;
+use crate::primitives::format::{Gate, Since};
 use crate::primitives::id::{LogIndex, ScheduleUid};
 use crate::primitives::mutant::{self, Mutant};
 use crate::primitives::time::{Span, Timestamp};
@@ -303,8 +303,14 @@ impl Planner {
             let from = undecided_after(state, schedule);
             let (options, freezes) =
                 (planner.options.for_schedule(state, schedule), Freezes::of(state, schedule));
+            // A one-off time fires, so that it leaves a dead letter when the restore cancels it.
+            let definition = &schedule.definition;
+            let needs_firing = definition.is_one_off()
+                && definition.target.ping().is_none()
+                && state.has(Gate::RestoreKeepsWork);
             let is_skipped = |gap: &&Gap| {
                 gap.skipped_by.is_some()
+                    && !needs_firing
                     && gap.classify(state, schedule, WorkOrigin::ScheduledTime(from.next_millis()))
                         == MayHaveRun::Likely
             };

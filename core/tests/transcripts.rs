@@ -9,6 +9,7 @@ mod incremental;
 mod overlap_rules;
 mod queue_parity;
 mod random;
+mod restores;
 mod scripts;
 mod transcript;
 mod week;

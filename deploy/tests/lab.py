@@ -26,7 +26,8 @@ Variables = dict[str, str]
 
 ROOT = Path(__file__).resolve().parents[2]
 BINARY = str(Path(os.environ.get("CAMPANILE_BINARY", ROOT / "target/debug/campanile")).resolve())
-NOBODY = 65534
+# `daemon`, and not `nobody`, whom the kernel cannot tell from users outside of a user namespace.
+ORDINARY_USER = 1
 TOKEN = "the-admin-token-of-the-tests"
 CLUSTER_CONFIG = """api.token_file = "admin.token"
 cluster = {{ name = "campanile", peers = {peers} }}
@@ -73,13 +74,13 @@ class Lab(ExitStack):
     """A folder with the logs of its processes. The `with` block ends the processes, and prints the logs if it fails."""
 
     def __init__(self, folder: Path | None = None, *, ordinary_user: bool = False) -> None:
-        """The default folder is temporary. With `ordinary_user`, root starts the processes as `nobody`."""
+        """The default folder is temporary. With `ordinary_user`, root starts the processes as another user."""
         super().__init__()
         self.folder = folder or Path(self.enter_context(tempfile.TemporaryDirectory(prefix="campanile-")))
         self.user: dict[str, Any] = {}
         if ordinary_user and os.getuid() == 0:
-            self.user = {"user": NOBODY, "group": NOBODY, "extra_groups": []}
-            os.chown(self.folder, NOBODY, NOBODY)
+            self.user = {"user": ORDINARY_USER, "group": ORDINARY_USER, "extra_groups": []}
+            os.chown(self.folder, ORDINARY_USER, ORDINARY_USER)
         own = ("CAMPANILE_", "AWS_", "KUBE")
         self.env = {name: value for name, value in os.environ.items() if not name.startswith(own)}
         self.env |= {"STATE_DIRECTORY": str(self.folder), "NO_PROXY": "127.0.0.1", "no_proxy": "127.0.0.1"}

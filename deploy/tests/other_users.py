@@ -10,13 +10,14 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from lab import BINARY, NOBODY, Lab, Process, free_port, wait_for
+from lab import BINARY, ORDINARY_USER, Lab, Process, free_port, wait_for
 
 JOB = json.dumps({"specs": [{"every": "1d"}], "target": {"command": {"run": "true"}}})
 HEAD = "HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\ncontent-type: application/json\r\n"
 READ = f"GET /v1/schedules {HEAD}\r\n"
 WRITE = f"PUT /v1/schedules/other/user {HEAD}content-length: {len(JOB)}\r\n\r\n{JOB}"
-SECOND_USER = NOBODY - 1
+SECOND_USER = ORDINARY_USER + 1
+NOBODY = 65534
 
 
 @contextmanager
@@ -50,10 +51,10 @@ def check(api: tuple[str, int], addresses: list[tuple[str, int]]) -> None:
             assert not response.startswith("HTTP") or " 401 " in response, (address, response)
         for _ in range(200):
             send(SECOND_USER, address, WRITE, reads=False)
-    assert "api.token_file" in send(SECOND_USER, api, READ)
+    assert "token" in send(SECOND_USER, api, READ)
     assert " 200 " in send(SECOND_USER, api, f"GET /readyz {HEAD}\r\n")
-    assert " 404 " in send(NOBODY, api, f"GET /v1/schedules/other/user {HEAD}\r\n")
-    assert " 201 " in send(NOBODY, api, WRITE)
+    assert " 404 " in send(ORDINARY_USER, api, f"GET /v1/schedules/other/user {HEAD}\r\n")
+    assert " 201 " in send(ORDINARY_USER, api, WRITE)
     print(f"{len(addresses)} addresses are closed")
 
 
@@ -71,6 +72,17 @@ def test_serve(listen: str, hosts: list[str]) -> None:
         wait_for("the node", lambda: is_ready(api))
         others = [("127.0.0.1", port) for port in listening_ports(lab, node) - {api[1]}]
         check(api, [(host, api[1]) for host in hosts] + others)
+
+
+def test_overflow_user() -> None:
+    with Lab(ordinary_user=True) as lab:
+        lab.user |= {"user": NOBODY, "group": NOBODY}
+        os.chown(lab.folder, NOBODY, NOBODY)
+        api = ("127.0.0.1", free_port())
+        lab.start("node", BINARY, "serve", "--dev", f"--listen=127.0.0.1:{api[1]}", "--data-dir=data")
+        wait_for("the node", lambda: " 200 " in send(NOBODY, api, f"GET /readyz {HEAD}\r\n"))
+        assert " 401 " in send(NOBODY, api, READ)
+        print("a node of the overflow user needs its token")
 
 
 def test_demo() -> None:
@@ -94,4 +106,5 @@ if __name__ == "__main__":
     else:
         test_serve("127.0.0.1", ["127.0.0.1", "::ffff:127.0.0.1"])
         test_serve("[::1]", ["::1"])
+        test_overflow_user()
         test_demo()

@@ -43,8 +43,9 @@ use crate::{encoding, ledger_check, versioned};
 const STAGED: &str = "restore";
 /// The name of a staged backup whose cluster begins held.
 const STAGED_HELD: &str = "restore-held";
-/// The name of a staged backup of which only the definitions are restored.
+/// The name of a staged backup of which only the definitions are restored. Its cluster begins held.
 const STAGED_DEFINITIONS: &str = "restore-definitions";
+const STAGED_DEFINITIONS_UNHELD: &str = "restore-definitions-unheld";
 /// How far a backup may be ahead of this machine's clock, because clocks differ.
 const FUTURE: Span = Span::from_secs(60);
 /// The number of rows in a page.
@@ -209,7 +210,7 @@ fn restored_log_start(last: LogIndex, backup: Timestamp, now: Timestamp) -> Resu
 
 /// Returns the staged backup in a data directory, if there is one.
 pub fn staged(data: &Path) -> Option<PathBuf> {
-    [STAGED, STAGED_HELD, STAGED_DEFINITIONS]
+    [STAGED, STAGED_HELD, STAGED_DEFINITIONS, STAGED_DEFINITIONS_UNHELD]
         .map(|name| data.join(name))
         .into_iter()
         .find(|file| file.is_file())
@@ -254,9 +255,9 @@ impl StagedBackup {
         self.finish_as(if hold { STAGED_HELD } else { STAGED })
     }
 
-    /// Completes the copy and syncs it. The next start of the node restores only its definitions.
-    pub fn finish_definitions(self) -> Result<(), RestoreError> {
-        self.finish_as(STAGED_DEFINITIONS)
+    /// Like [`StagedBackup::finish`], but the node restores only the definitions.
+    pub fn finish_definitions(self, hold: bool) -> Result<(), RestoreError> {
+        self.finish_as(if hold { STAGED_DEFINITIONS } else { STAGED_DEFINITIONS_UNHELD })
     }
 
     fn finish_as(self, name: &str) -> Result<(), RestoreError> {
@@ -321,19 +322,18 @@ fn build(options: &Options, staged: &Path, build_dir: &Path) -> Result<Restored,
     let now = (options.clock)();
     let term = backup.header.last.map_or(0, |last| last.leader_id.term);
     let log_start = restored_log_start(backup.index(), backup.machine.clock(), now)?;
-    let (mut machine, mut ledger) = match staged.ends_with(STAGED_DEFINITIONS) {
+    let is_one_of = |names: [&str; 2]| names.iter().any(|name| staged.ends_with(name));
+    let (mut machine, mut ledger, from) = match is_one_of([STAGED_DEFINITIONS, STAGED_DEFINITIONS_UNHELD]) {
         true => restore_definitions(&backup, log_start, now, &ledger, options)?,
         false => restore_everything(&mut backup, log_start, &ledger, options)?,
     };
     let node = write_leader_epoch(&mut machine, &mut ledger, term, now)?;
-    if !staged.ends_with(STAGED_DEFINITIONS) {
-        // The backup can have an older format, which cannot record a recovery window. Raising it is safe, because this
-        // node is the only member.
-        apply(&mut machine, &mut ledger, now, Operation::SetFormatVersion(options.max_format))?;
-        let (from, hold) = (backup.machine.clock(), staged.ends_with(STAGED_HELD));
-        let restore = Planner::new(PlannerOptions::default()).restore(&machine, from, machine.clock(), hold);
-        apply(&mut machine, &mut ledger, now, Operation::RecordRestore(restore))?;
-    }
+    // The backup can have an older format, which cannot record a recovery window. Raising it is safe, because this
+    // node is the only member.
+    apply(&mut machine, &mut ledger, now, Operation::SetFormatVersion(options.max_format))?;
+    let hold = is_one_of([STAGED_HELD, STAGED_DEFINITIONS]);
+    let restore = Planner::new(PlannerOptions::default()).restore(&machine, from, machine.clock(), hold);
+    apply(&mut machine, &mut ledger, now, Operation::RecordRestore(restore))?;
     let head = ledger.sync()?;
     drop(ledger);
 
@@ -352,13 +352,14 @@ fn build(options: &Options, staged: &Path, build_dir: &Path) -> Result<Restored,
     Ok(Restored { backup: backup.index(), index: LogIndex(last.index), node })
 }
 
-/// Returns the machine of the backup, advanced to the entry `log_start`, and a ledger with all rows of the backup.
+/// Returns the machine of the backup, advanced to the entry `log_start`, a ledger with all rows of the backup, and the start of
+/// the recovery window.
 fn restore_everything(
     backup: &mut BackupReader<impl Read>,
     log_start: LogIndex,
     dir: &Path,
     options: &Options,
-) -> Result<(Machine, Ledger), RestoreError> {
+) -> Result<(Machine, Ledger, Timestamp), RestoreError> {
     let [base, head] = backup.ledger();
     let mut install = Install::begin(dir, options.ledger, base)?;
     backup.rows(|rows, _| install.push(rows))?;
@@ -368,18 +369,19 @@ fn restore_everything(
     let _staged = install.stage()?;
     let mut machine = backup.machine.clone();
     machine.pass(log_start);
-    Ok((machine, Ledger::open_at(dir, options.ledger, &head)?))
+    Ok((machine, Ledger::open_at(dir, options.ledger, &head)?, backup.machine.clock()))
 }
 
-/// Returns a new machine with the definitions of the backup, and a ledger that begins with them.
+/// Like [`restore_everything`], with a new machine that has the definitions of the backup, and a ledger that begins with them.
 fn restore_definitions(
     backup: &BackupReader<impl Read>,
     log_start: LogIndex,
     now: Timestamp,
     dir: &Path,
     options: &Options,
-) -> Result<(Machine, Ledger), RestoreError> {
-    let Recreated { machine, rows, refused } = recreate(&backup.machine, log_start, now);
+) -> Result<(Machine, Ledger, Timestamp), RestoreError> {
+    let Recreated { machine, rows, from, refused } =
+        recreate(&backup.machine, log_start, now - Span::from_millis(1), options.max_format);
     for (name, why) in refused {
         tracing::error!(name, ?why, "a definition of the backup is not restored");
     }
@@ -387,7 +389,7 @@ fn restore_definitions(
     for (index, rows) in rows {
         append(&mut ledger, machine.format_level(), index, &rows)?;
     }
-    Ok((machine, ledger))
+    Ok((machine, ledger, from))
 }
 
 /// Makes the node the leader at the present, under an id that was never assigned. So the log's time begins there,

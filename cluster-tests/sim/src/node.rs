@@ -370,6 +370,7 @@ impl SimNode {
             records: HistoryStore::new(consensus.ledger()),
             is_preferred_leader: None,
             authenticator: None,
+            trusts_owner: false,
             sign_in: None,
             api_certificate: None,
             backup: Some(BackupServices { backups, restores: RestoreService::new(data) }),

@@ -139,6 +139,7 @@ pub(super) fn set_format_version(cx: &mut ApplyContext<'_>, level: &FormatVersio
         let is_affected = |firing: &Firing| {
             firing.definition.target.queued_webhook().is_some()
                 || firing.definition.concurrency_key.is_some()
+                || opens_claims && firing.definition.is_restricted()
                 || firing.phase == Phase::Blocked
         };
         cx.state.reindex_firings(is_affected, |due| due.set_format(level));

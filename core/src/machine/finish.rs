@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use super::alerts::notice;
 use super::dropped::{self, Canceller};
-use super::{ApplyContext, lifecycle, release, waiting};
+use super::{ApplyContext, lifecycle, release, restore, waiting};
 use crate::model::attempt::{AttemptReport, AttemptResult, Holder, MAX_STORED_TEXT, lost_contact, tail};
 use crate::model::definition::{
     Action, AfterCompletion, CatchUp, Deadline, Definition, Delivery, LEASE_WITHIN, Overlap, Policy,
@@ -23,7 +23,8 @@ use crate::model::follow_up::{FollowUp, FollowUpAction, FollowUpId};
 use crate::model::schedule::{PAUSED_AFTER_FAILURES, RecentFiring};
 use crate::primitives::format::{Gate, Needs, ReplayGate, Since};
 use crate::primitives::id::{BackfillId, Revision, ScheduleUid};
-use crate::primitives::time::Span;
+use crate::primitives::time::{Span, Timestamp};
+use crate::state::MachineState;
 use crate::state::late_reports::LostFiring;
 use crate::state::recovery_window::MAY_HAVE_RUN;
 
@@ -179,27 +180,14 @@ fn record_end(
     };
     let status = report.and_then(|report| report.status);
     if state.is_failure() {
-        let letter = DeadLetterRecord {
-            firing: firing.id,
-            schedule: name.clone(),
-            queue: firing.definition.target.limiting_queue().cloned(),
-            kind: firing.kind,
-            state,
-            ended_at: cx.commit.at,
-            attempts: firing.attempt,
-            status,
-            error: Box::clone(&error),
-            worker: firing.worker.clone(),
-            timer: firing.timer.clone(),
-            chain_at: Since(firing.chain_at().filter(|_| cx.has(ReplayGate::LogicalTimes))),
-            payload: Since(cx.has(ReplayGate::PendingWorkKept).then(|| firing.payload.clone())),
-            follows_item: Since(firing.inherited_work.0 == Work::Item),
-            needs_repair: Since(cx.has(Gate::FailuresNeedRepair) && firing.is_irreplaceable()),
-        };
-        add_dead_letter(cx, letter);
+        let letter = dead_letter(cx.state, cx.commit.at, firing, name.clone());
+        add_dead_letter(cx, DeadLetterRecord { state, status, error: Box::clone(&error), ..letter });
     } else if let (FiringResult::Cancelled, Some(earlier)) = (state, &firing.dead_letter.0) {
         // The schedule can have been renamed since.
         add_dead_letter(cx, DeadLetterRecord { schedule: name.clone(), ..DeadLetterRecord::clone(earlier) });
+    } else if state == FiringResult::Cancelled && restore::leaves_dead_letter(cx, firing) {
+        let letter = dead_letter(cx.state, cx.commit.at, firing, name.clone());
+        add_dead_letter(cx, DeadLetterRecord { needs_repair: Since(true), ..letter });
     }
     // A notification has no follow-ups.
     if !firing.is_notification() {
@@ -209,6 +197,26 @@ fn record_end(
             cause.may_have_run.0 = cause.may_have_run.0.min(MayHaveRun::Unlikely);
         }
         create_follow_up(cx, (&firing.definition, firing.revision), firing.followers.0.as_deref(), cause);
+    }
+}
+
+/// Returns the dead letter of a firing that may have run in a lost cluster. Other ends replace its state and its error.
+pub(super) fn dead_letter(
+    state: &MachineState,
+    now: Timestamp,
+    firing: &Firing,
+    schedule: ScheduleName,
+) -> DeadLetterRecord {
+    DeadLetterRecord {
+        queue: firing.definition.target.limiting_queue().cloned(),
+        attempts: firing.attempt,
+        worker: firing.worker.clone(),
+        timer: firing.timer.clone(),
+        chain_at: Since(firing.chain_at().filter(|_| state.has(ReplayGate::LogicalTimes))),
+        payload: Since(state.has(ReplayGate::PendingWorkKept).then(|| firing.payload.clone())),
+        follows_item: Since(firing.inherited_work.0 == Work::Item),
+        needs_repair: Since(state.has(Gate::FailuresNeedRepair) && firing.is_irreplaceable()),
+        ..DeadLetterRecord::in_doubt(firing.id, schedule, firing.kind, now)
     }
 }
 

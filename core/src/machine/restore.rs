@@ -10,6 +10,9 @@
 //! | `at_most_once` | `unknown`; its worker can still report |
 //! | any other | runs |
 //!
+//! No later run makes up for a timer or a one-off run, so each one that does not start leaves a dead letter. While those are full,
+//! its schedule is paused instead, and the firing is resolved again at the resume.
+//!
 //! A restore with a hold adds a freeze with `catch_up` for all schedules, so the hold needs no rules of its own.
 
 mod version_6;
@@ -18,7 +21,9 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::alerts::notice;
 use super::dropped::Canceller;
+use super::waiting::{self, WaitingFirings};
 use super::{ApplyContext, finish, late_report, lifecycle, maintenance, phase, settle};
 use crate::collections::fair_share::Recent;
 use crate::model::attempt::{AttemptReport, AttemptResult, Holder};
@@ -30,8 +35,9 @@ use crate::model::maintenance::{MAX_LENGTH, Maintenance, MaintenanceKind, Select
 use crate::model::placement::Alternative;
 use crate::model::queue::LEASE_TTL;
 use crate::model::reply::{Rejection, Reply, SettleResult};
-use crate::primitives::format::{Needs, Since};
-use crate::primitives::id::AttemptNumber;
+use crate::model::schedule::{PAUSED_BY_RESTORE, ScheduleState};
+use crate::primitives::format::{Gate, Needs, Since};
+use crate::primitives::id::{AttemptNumber, ScheduleUid};
 use crate::primitives::time::{Span, Timestamp};
 use crate::state::late_reports::LostFiring;
 use crate::state::recovery_window::{BackupAnalysis, FREEZE, Gap, OrphanedAttempt, WorkOrigin};
@@ -155,14 +161,17 @@ pub(super) fn release(cx: &mut ApplyContext<'_>, command: &ReleaseRestore) -> Re
             None => version_6::is_skipped_at_release(&gap, firing),
         };
         for id in unfinished(cx, |firing| firing.lease().is_none() && is_skipped(firing)) {
-            cancel(cx, id, Canceller::User(by));
+            match cx.state.firing(id).is_some_and(|firing| needs_dead_letter(cx, firing)) {
+                true => resolve(cx, id),
+                false => cancel(cx, id, Canceller::User(by)),
+            }
         }
     }
     maintenance::remove(cx, MaintenanceKind::Freeze, FREEZE, by);
     Ok(Reply::Changed(true))
 }
 
-/// Applies [`resolve`] to the firings that this log entry has created.
+/// Applies [`resolve`] to the firings that this log entry has created, and to those of the schedules that it has resumed.
 pub(super) fn resolve_new_firings(cx: &mut ApplyContext<'_>) {
     let Some(gap) = &cx.state.gap else { return };
     let of_gap = |event: &Event| {
@@ -175,8 +184,51 @@ pub(super) fn resolve_new_firings(cx: &mut ApplyContext<'_>) {
         };
         (firing.lease().is_none() && may_have_run).then_some(firing.id)
     };
-    for id in cx.events.iter().filter_map(of_gap).collect::<Vec<_>>() {
+    let mut ids = Vec::new();
+    for event in &cx.events {
+        if let Event::Resumed { uid, .. } = event {
+            ids.extend(cx.state.live_firings_of(*uid).filter(|it| is_held_back(cx, it)).map(|it| it.id));
+        }
+        ids.extend(of_gap(event));
+    }
+    for id in ids {
         resolve(cx, id);
+    }
+}
+
+/// Returns true if a firing waits only for room among the dead letters, and must never start.
+pub(super) fn is_held_back(cx: &ApplyContext<'_>, firing: &Firing) -> bool {
+    firing.is_on_hold.0 && firing.lease().is_none() && needs_dead_letter(cx, firing)
+}
+
+/// Returns true if a cancelled firing leaves a dead letter, because the operator has skipped it.
+pub(super) fn leaves_dead_letter(cx: &ApplyContext<'_>, firing: &Firing) -> bool {
+    needs_dead_letter(cx, firing) && is_skipped(cx, firing) && (firing.lease().is_some() || has_room(cx))
+}
+
+/// Returns true for a timer or a one-off run that the restore does not let start.
+fn needs_dead_letter(cx: &ApplyContext<'_>, firing: &Firing) -> bool {
+    let Some(gap) = cx.state.gap.as_ref().filter(|gap| gap.analysis.0.is_some()) else { return false };
+    cx.has(Gate::RestoreKeepsWork)
+        && firing.happens_once()
+        && matches!(resolution(gap, firing), Resolution::Skip | Resolution::Unknown)
+}
+
+fn has_room(cx: &ApplyContext<'_>) -> bool {
+    cx.state.dead_letters.len() < cx.quota(|sizes| sizes.dead_letters).size
+}
+
+/// Pauses a schedule, so that its firings wait and its timers stay pending. The pause also alerts the operator.
+fn hold_back(cx: &mut ApplyContext<'_>, uid: ScheduleUid) {
+    if cx.state.schedule(uid).is_some_and(|schedule| !schedule.is_paused()) {
+        lifecycle::stop(
+            cx,
+            uid,
+            ScheduleState::Paused { note: PAUSED_BY_RESTORE.into(), until: None },
+            "campanile",
+        );
+        notice::paused_by_rule(cx, uid);
+        waiting::pause(cx, uid, WaitingFirings::AUTO, "campanile");
     }
 }
 
@@ -232,7 +284,12 @@ pub(super) fn resolve(cx: &mut ApplyContext<'_>, id: FiringId) {
         return adopt(cx, &Firing { may_have_run, ..Firing::clone(&firing) }, attempt, report.as_ref());
     }
     let operator = gap.skipped_by.clone().unwrap_or_default();
-    match resolution(gap, &firing) {
+    let resolution = resolution(gap, &firing);
+    if needs_dead_letter(cx, &firing) && !has_room(cx) && cx.state.schedule(id.uid).is_some() {
+        hold_back(cx, id.uid);
+        return waiting::hold(cx, id);
+    }
+    match resolution {
         Resolution::Run => {}
         Resolution::Skip => cancel(cx, id, Canceller::User(&operator)),
         Resolution::Cancel => cancel(cx, id, Canceller::Restore),

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::dropped::Canceller;
 use super::phase::{self, Wait};
-use super::{ApplyContext, exclusion, finish, release, restore};
+use super::{ApplyContext, exclusion, finish, release, restore, waiting};
 use crate::model::definition::{Definition, Overlap};
 use crate::model::firing::{Claim, Firing, FiringId, FiringKind, MayHaveRun, Phase};
 use crate::model::schedule::Schedule;
@@ -39,6 +39,7 @@ pub(super) fn after_attempt(cx: &mut ApplyContext<'_>, id: FiringId) {
 }
 
 fn update(cx: &mut ApplyContext<'_>, mut firings: Vec<Arc<Firing>>) {
+    let mut held_back = None;
     for id in firings.iter().map(|firing| firing.id).collect::<Vec<_>>() {
         // The end of an earlier one can have changed it.
         let Some((old, schedule)) = cx.state.firing(id).cloned().zip(cx.state.schedule(id.uid).cloned())
@@ -59,14 +60,21 @@ fn update(cx: &mut ApplyContext<'_>, mut firings: Vec<Arc<Firing>>) {
         } else if is_no_longer_excluded {
             phase::postpone(cx, id, cx.commit.at, Wait::Own);
         }
-        if old.may_have_run.0 != MayHaveRun::No
-            && old.definition.policy.delivery != schedule.definition.policy.delivery
+        let is_held_back = restore::is_held_back(cx, &old);
+        held_back = held_back.or(is_held_back.then_some(id.uid));
+        if is_held_back
+            || old.may_have_run.0 != MayHaveRun::No
+                && old.definition.policy.delivery != schedule.definition.policy.delivery
         {
             restore::resolve(cx, id);
         }
         firings.extend(cx.state.firing(id).cloned());
     }
     release::review(cx, &firings);
+    // If this edit has ended a pause, that left those firings on hold, and their new definition may let them run.
+    if let Some(uid) = held_back.filter(|uid| cx.state.schedule(*uid).is_some_and(|it| !it.is_paused())) {
+        waiting::release_held(cx, uid);
+    }
 }
 
 /// Returns true if a firing is for one worker, on which the job is no longer to run.

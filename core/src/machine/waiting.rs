@@ -7,10 +7,10 @@ use serde::{Deserialize, Serialize};
 use super::alerts::{missed_work, notice};
 use super::dropped::Canceller;
 use super::phase::{self, Wait};
-use super::{ApplyContext, finish, lifecycle, release};
+use super::{ApplyContext, finish, lifecycle, release, restore};
 use crate::model::definition::CatchUpMode;
 use crate::model::event::SkipReason;
-use crate::model::firing::{Firing, Phase};
+use crate::model::firing::{Firing, FiringId, Phase};
 use crate::model::schedule::ScheduleState;
 use crate::primitives::format::{Gate, Needs, Since};
 use crate::primitives::id::ScheduleUid;
@@ -63,8 +63,7 @@ pub(super) fn pause(cx: &mut ApplyContext<'_>, uid: ScheduleUid, choice: Waiting
                 finish::skip(cx, firing, SkipReason::PausedGap)
             }
             WaitingFirings::Auto(_) | WaitingFirings::Hold | WaitingFirings::Run => {
-                phase::reserve(cx, firing.id, None);
-                cx.state.change_firing(firing.id, |firing| firing.is_on_hold = Since(true));
+                put_on_hold(cx, firing.id)
             }
         }
     }
@@ -75,6 +74,20 @@ pub(super) fn pause(cx: &mut ApplyContext<'_>, uid: ScheduleUid, choice: Waiting
     cx.state.roster.clear_missed(uid);
     let holds_running = stops_all && hold_running(cx, uid);
     holds_running || !firings.is_empty()
+}
+
+/// Holds a firing of a paused schedule that the pause has left alone.
+pub(super) fn hold(cx: &mut ApplyContext<'_>, id: FiringId) {
+    let Some(firing) = cx.state.firing(id).filter(|firing| !firing.is_on_hold.0).cloned() else { return };
+    put_on_hold(cx, id);
+    if firing.phase != Phase::Blocked {
+        release::step_aside(cx, &firing);
+    }
+}
+
+fn put_on_hold(cx: &mut ApplyContext<'_>, id: FiringId) {
+    phase::reserve(cx, id, None);
+    cx.state.change_firing(id, |firing| firing.is_on_hold = Since(true));
 }
 
 /// Returns true if a firing is a scheduled run that a later one makes up for, or only expects a ping.
@@ -113,10 +126,10 @@ pub(super) fn resume(cx: &mut ApplyContext<'_>, uid: ScheduleUid) {
 }
 
 /// Releases the work that a pause holds, and returns true if there is any. The time on hold counts only against a window.
-fn release_held(cx: &mut ApplyContext<'_>, uid: ScheduleUid) -> bool {
+pub(super) fn release_held(cx: &mut ApplyContext<'_>, uid: ScheduleUid) -> bool {
     let (now, rules) = (cx.commit.at, cx.state.start_rules());
-    let firings: Vec<_> =
-        cx.state.live_firings_of(uid).filter(|firing| firing.is_on_hold.0).cloned().collect();
+    let held = cx.state.live_firings_of(uid).filter(|firing| firing.is_on_hold.0);
+    let firings: Vec<_> = held.filter(|firing| !restore::is_held_back(cx, firing)).cloned().collect();
     for held in &firings {
         if held.has_window(rules) && held.missed_at(now, rules).is_some_and(|at| at <= now) {
             finish::skip(cx, held, SkipReason::PausedGap);

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use litemap::LiteMap;
 use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::primitives::format::{FormatVersion, ReplayGate, Since};
+use crate::primitives::format::{FormatVersion, Gate, ReplayGate, Since};
 use crate::primitives::time::{Span, Timestamp};
 use crate::recurrence::occurrences::{CalendarLookup, Occurrences, ParseCache, SpecError};
 use crate::recurrence::spec::{Exclusion, Spec, Window};
@@ -122,9 +122,14 @@ impl Definition {
         }
     }
 
-    /// Returns the command, if the target is one and a user with only some namespaces has written it.
-    pub fn restricted_command(&self) -> Option<&Command> {
-        self.target.command().filter(|_| self.has_limited_author.0)
+    /// Returns true if it goes to a worker, and a user with only some namespaces has written it.
+    pub fn is_restricted(&self) -> bool {
+        self.has_limited_author.0 && self.target.queue().is_some()
+    }
+
+    /// Like [`Definition::is_restricted`], for a log of this format version.
+    pub(crate) fn is_restricted_at(&self, format: FormatVersion) -> bool {
+        self.is_restricted() && (format.has(Gate::QueueAdmission) || self.target.command().is_some())
     }
 
     /// Returns true if the next scheduled times are found in microseconds: the schedule has one interval, or one cron

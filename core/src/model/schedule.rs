@@ -23,6 +23,9 @@ pub const PAUSED_BY_DEFINITION: &str = "its definition says paused: true";
 
 /// The note on a schedule that is paused because its receiver has responded with 410.
 pub(crate) const PAUSED_AS_GONE: &str = "the receiver is gone (410)";
+/// The note on a schedule whose in-doubt work cannot become dead letters.
+pub(crate) const PAUSED_BY_RESTORE: &str = "its work from before the restore needs dead letters, and those are full: \
+    re-run or discard some, and then resume it";
 /// The note on a schedule that `pause_after_failures` has paused contains this, after the number.
 pub(crate) const PAUSED_AFTER_FAILURES: &str = " failed firings in a row";
 
@@ -194,7 +197,8 @@ impl Schedule {
     pub fn is_paused_by_rule(&self) -> bool {
         let ScheduleState::Paused { note, until: None } = &self.state else { return false };
         let after_number = note.trim_start_matches(|letter: char| letter.is_ascii_digit());
-        &**note == PAUSED_AS_GONE || after_number.starts_with(PAUSED_AFTER_FAILURES)
+        [PAUSED_AS_GONE, PAUSED_BY_RESTORE].contains(&&**note)
+            || after_number.starts_with(PAUSED_AFTER_FAILURES)
     }
 
     /// Returns true if it has a pause that ends later than `until`. `None` is a pause without an end.

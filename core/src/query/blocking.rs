@@ -81,7 +81,7 @@ fn has_same_route(first: &Firing, later: &Firing) -> bool {
     fn route(firing: &Firing) -> impl PartialEq {
         let (definition, target) = (&firing.definition, &firing.definition.target);
         let workers = target.queue_target().map(|queue| &queue.workers);
-        let needs_admission = definition.restricted_command().is_some();
+        let needs_admission = definition.is_restricted();
         let host = target.host().map(|(host, _)| host);
         (firing.id.uid, target.limiting_queue(), workers, needs_admission, host, &definition.concurrency_key)
     }

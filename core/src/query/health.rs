@@ -15,8 +15,8 @@
 //! A success repairs no failed item, and no failed period of a job that needs each one. Their dead letters keep the
 //! schedule unhealthy.
 //!
-//! A frequent job can skip a run now and then. If work has stopped after a failure, the stoppage is the reason and not the failure, because users can filter
-//! out alerts about failures.
+//! A frequent job can skip a run now and then. If work has stopped after a failure, the stoppage is the reason and not the
+//! failure, because users can filter out alerts about failures.
 //!
 //! A schedule with `after` has no times of its own, so its work is due when that of its upstream schedules is.
 //!

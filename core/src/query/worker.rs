@@ -34,7 +34,7 @@ pub enum Obstacle {
     /// It is only for another worker (`deliver: every_worker`).
     OtherWorker,
     Namespace,
-    /// It is a command that [needs a worker which names its namespace](Job::needs_admission).
+    /// It [needs a worker which names its namespace](Job::needs_admission).
     NotAdmitted,
     Labels,
     Function,
@@ -77,11 +77,13 @@ impl<'a> Job<'a> {
 
     /// Returns true if only a worker that names its namespace can run it, with a flag or with its token.
     ///
-    /// A command can read all that its worker can. So if a team has written it, the owner of the worker must have chosen to
-    /// serve that team: with the worker itself, or with a queue that lists the namespace or belongs to it.
+    /// A command can read all that its worker can, and a payload is the input of the worker's program. So if a team has written
+    /// the job, the owner of the worker must have chosen to serve that team: with the worker itself, or with a queue that lists the
+    /// namespace or belongs to it.
     pub fn needs_admission(self, state: &MachineState) -> bool {
-        let Some(command) = self.definition.restricted_command() else { return false };
-        !admits(state, &command.queue.queue, self.schedule.map_or("", |schedule| schedule.name.namespace()))
+        let namespace = self.schedule.map_or("", |schedule| schedule.name.namespace());
+        self.definition.is_restricted_at(state.format_level())
+            && self.definition.target.queue().is_some_and(|queue| !admits(state, queue, namespace))
     }
 
     fn is_in(self, namespaces: &Namespaces) -> bool {
@@ -89,7 +91,7 @@ impl<'a> Job<'a> {
     }
 }
 
-/// Returns true if a queue lets any of its workers run the restricted commands of a namespace that can use it: it lists its
+/// Returns true if a queue lets any of its workers run the restricted jobs of a namespace that can use it: it lists its
 /// namespaces, or belongs to this one.
 pub fn admits(state: &MachineState, queue: &str, namespace: &str) -> bool {
     !state.has(ReplayGate::CommandAdmission)
@@ -208,11 +210,11 @@ pub(super) fn with_served<T>(
         })
     };
     // The index does not keep these apart. As with an outlier, the search gives up on a namespace that has a backlog of them.
-    let skips_commands = taker.is_some_and(|(_, allowed)| allowed.is_all())
+    let skips_restricted = taker.is_some_and(|(_, allowed)| allowed.is_all())
         && state.has(ReplayGate::CommandAdmission)
-        && state.due().queued().has_restricted_commands(queue);
+        && state.due().queued().has_restricted_jobs(queue);
     let avoids = |id| {
-        if skips_commands && job(id).is_some_and(|job| job.needs_admission(state)) {
+        if skips_restricted && job(id).is_some_and(|job| job.needs_admission(state)) {
             return true;
         }
         let worker = taker.map(|(worker, _)| worker).filter(|it| !it.is_alone && !it.exempt.contains(&id));
@@ -226,7 +228,7 @@ pub(super) fn with_served<T>(
         namespaces: namespaces.map_or(&[], |served| &served.0),
         accepts: &accepts,
         avoids: &avoids,
-        by_namespace: skips_commands
+        by_namespace: skips_restricted
             || taker.is_some_and(|(worker, _)| is_served_last(state, queue, worker.name, now)),
     })
 }

@@ -84,6 +84,8 @@ pub struct DueIndex {
     shares_limits: bool,
     /// Whether firings have claims (`Gate::ExclusiveRuns`).
     has_claims: bool,
+    /// Whether jobs other than commands can need admission (`Gate::QueueAdmission`).
+    restricts_all: bool,
     /// Firings that are blocked by earlier ones, in the order in which they are released.
     blocked: OrdSet<(ConcurrencyGroup, Line, Position)>,
     /// The number of blocked firings that each schedule has in each group.
@@ -112,6 +114,7 @@ impl DueIndex {
     pub(crate) fn set_format(&mut self, format: FormatVersion) {
         self.shares_limits = format.has(ReplayGate::SharedQueues);
         self.has_claims = format.has(Gate::ExclusiveRuns);
+        self.restricts_all = format.has(Gate::QueueAdmission);
     }
 
     /// Adds a schedule. If it is in the index already, call [`DueIndex::remove`] first.
@@ -269,7 +272,8 @@ impl DueIndex {
             group: requirement.map(Arc::new),
             route: FiringRoute { schedule, host },
             counts_in_namespace: firing.timer.0.is_none() && self.has_all_limits(firing),
-            is_restricted_command: firing.definition.restricted_command().is_some(),
+            is_restricted: firing.definition.is_restricted()
+                && (self.restricts_all || firing.definition.target.command().is_some()),
         })
     }
 

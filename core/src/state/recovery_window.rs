@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::MachineState;
 use crate::model::attempt::AttemptReport;
 use crate::model::definition::Definition;
+pub use crate::model::firing::dead_letter::MAY_HAVE_RUN;
 use crate::model::firing::{Firing, FiringId, MayHaveRun, Phase};
 use crate::model::follow_up::FollowUp;
 use crate::model::schedule::Schedule;
@@ -25,8 +26,6 @@ use crate::recurrence::period::Period;
 
 /// The name of the freeze that holds a restored cluster.
 pub const FREEZE: &str = "restore";
-/// The error of a firing that ends as `unknown` without an attempt.
-pub const MAY_HAVE_RUN: &str = "it may have run between the backup and the restore, so it was not started";
 
 /// The recovery window of the last restore.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

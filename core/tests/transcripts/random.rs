@@ -140,6 +140,15 @@ fn the_runs_behind_one_that_has_caught_up_get_the_whole_grace() {
 }
 
 #[test]
+fn an_edit_does_not_free_skipped_work_that_waits_for_a_dead_letter() {
+    let script = "tables 8; clock 12:00:00; put a/y every=2s; clock 12:03:28.502; put a/y at=12:06:24.504; back-up; \
+        work-until 12:06:55.508; restore hold; release skip; put a/y; drain";
+    let mut runner = Runner::default();
+    script.split(';').for_each(|line| drop(runner.run(line.trim())));
+    assert_eq!(runner.machine.live_count(), 0);
+}
+
+#[test]
 fn a_fixed_delay_counts_from_the_end_of_the_first_run_after_a_restore_of_definitions() {
     let script = "clock 12:00:00; put b/y fixed-delay=5s deadline=10s; recreate; clock 12:00:03.001; pause b/y; clock 12:00:14.501; \
         tick; put b/y fixed-delay=5s; clock 12:02:10.011; drain";
@@ -166,7 +175,7 @@ fn check(suite: Suite) -> (u64, BTreeSet<Case>) {
     (count, cases)
 }
 
-/// `make mutants` runs this.
+/// `make mutants` runs this. The variable `MUTANTS` selects some of them.
 #[cfg(feature = "mutants")]
 #[test]
 fn random_sequences_find_the_known_bugs() {
@@ -203,7 +212,9 @@ fn random_sequences_find_the_known_bugs() {
         (Mutant::WindowRestarts, "after its window"),
     ];
     let mut missed = Vec::new();
-    for (bug, expected) in bugs {
+    let named = std::env::var("MUTANTS").unwrap_or_else(|_| "all".into());
+    let is_wanted = |bug: Mutant| named.split_whitespace().any(|name| name == "all" || name == bug.name());
+    for (bug, expected) in bugs.into_iter().filter(|(bug, _)| is_wanted(*bug)) {
         let found = (1..=SEQUENCES).step_by(BATCH).find_map(|first| {
             let failures = search(ALL_OPERATIONS, first, BATCH as u64, || mutant::set(Some(bug))).failures;
             failures.into_values().find(|failure| failure.message.contains(expected))

@@ -167,10 +167,11 @@ pub fn put(
 pub fn stage_definitions(
     file: &Path,
     data: &Path,
+    hold: bool,
     report_progress: impl FnMut(u64),
 ) -> Result<BackupSummary, RestoreError> {
     let (staging, contents) = copy(file, data, None, report_progress)?;
-    staging.finish_definitions()?;
+    staging.finish_definitions(hold)?;
     Ok(contents)
 }
 

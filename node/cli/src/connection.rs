@@ -6,8 +6,11 @@ pub(crate) mod renewal;
 pub(crate) mod response;
 pub(crate) mod suggest;
 
-use campanile_client::{ApiRequest, Client, Token};
+use std::path::PathBuf;
+
+use campanile_client::{ApiRequest, Client, Endpoint, Token};
 use campanile_core::model::definition::ScheduleName;
+use campanile_process::local_token;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
@@ -41,8 +44,15 @@ pub(crate) fn with_context(args: &Connect) -> Result<Connect, CliError> {
 }
 
 fn with_token_file(args: &Connect) -> Result<Client, CliError> {
-    let token = args.token_file.as_deref().map(Token::from_file).transpose()?;
+    let file = args.token_file.clone().or_else(|| token_of_local_node(&args.endpoints));
+    let token = file.as_deref().map(Token::from_file).transpose()?;
     Context::from_flags(args).client(token, args.timeout.into())
+}
+
+/// Returns the file with the generated token of a node of this user, if that node is the only endpoint.
+fn token_of_local_node(endpoints: &[String]) -> Option<PathBuf> {
+    let [endpoint] = endpoints else { return None };
+    local_token::find(Endpoint::parse(endpoint).ok()?.loopback_port()?)
 }
 
 /// Returns the URL path of a schedule. The name is validated, so it needs no escaping.

@@ -18,6 +18,17 @@ use super::Error;
 pub struct Endpoint(Url);
 
 impl Endpoint {
+    /// Returns its port if it is on this machine.
+    #[must_use]
+    pub fn loopback_port(&self) -> Option<u16> {
+        let is_loopback = match self.0.host()? {
+            url::Host::Domain(name) => name == "localhost",
+            url::Host::Ipv4(address) => address.is_loopback(),
+            url::Host::Ipv6(address) => address.is_loopback(),
+        };
+        self.0.port_or_known_default().filter(|_| is_loopback)
+    }
+
     /// Parses `http://node1:7700`, or `node1:7700` for the same.
     ///
     /// # Errors

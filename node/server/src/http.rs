@@ -40,6 +40,7 @@ mod queues;
 mod quotas;
 mod reports;
 mod response;
+mod restore_hold;
 mod route;
 mod schedules;
 mod secrets;
@@ -131,6 +132,8 @@ pub struct AppState {
     pub service: Arc<Service>,
     /// Authenticates requests. `None` if the node has no token: then the programs of its own user are `anonymous`.
     pub authenticator: Option<Authenticator>,
+    /// True if the programs of its own user are `anonymous` although the node has a token, unless they send a valid one.
+    pub trusts_owner: bool,
     /// Signs users in at the OIDC issuer. `None` if no client is configured.
     pub sign_in: Option<Arc<SignIn>>,
     /// The content of `/metrics`.

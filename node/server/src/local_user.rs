@@ -1,5 +1,5 @@
-//! Decides whether a connection on loopback comes from the user of this process, or from root. A node without tokens serves
-//! nobody else, like the `peer` method of PostgreSQL: the kernel knows who owns the other socket.
+//! Decides whether a connection on loopback comes from the user of this process, or from root. Nobody else is served
+//! without a token, like the `peer` method of PostgreSQL: the kernel knows who owns the other socket.
 
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::sync::OnceLock;
@@ -37,8 +37,15 @@ pub fn can_identify() -> bool {
         let client = TcpStream::connect(listener.local_addr()?)?;
         platform::socket_owner(client.local_addr()?, client.peer_addr()?)
     };
+    let own = rustix::process::geteuid().as_raw();
     // A kernel that only emulates Linux can report root for every socket, so the exact user must come back.
-    test().is_ok_and(|owner| owner == Some(rustix::process::geteuid().as_raw()))
+    own != overflow_user() && test().is_ok_and(|owner| owner == Some(own))
+}
+
+/// Returns the id that the kernel reports for every user who is not mapped into the user namespace of this process.
+fn overflow_user() -> u32 {
+    let configured = std::fs::read_to_string("/proc/sys/kernel/overflowuid");
+    configured.ok().and_then(|text| text.trim().parse().ok()).unwrap_or(65_534)
 }
 
 #[cfg(all(test, target_os = "linux", not(feature = "portable")))]

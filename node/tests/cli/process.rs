@@ -83,7 +83,8 @@ fn a_test_node_names_its_dashboard_and_the_next_command() {
     assert!(log.iter().all(|line| !line.contains(" INFO ")), "{log:?}");
     let is_greeting = |line: &&String| !line.is_empty() && !line.contains(" WARN ");
     let greeting: Vec<&String> = log.iter().filter(is_greeting).collect();
-    assert_eq!(*greeting[0], format!("Dashboard: http://{address}"));
+    let token = std::fs::read_to_string(folder.path().join("campanile-data/admin.token")).unwrap();
+    assert_eq!(*greeting[0], format!("Dashboard: http://{address}/#token={}", token.trim()));
     assert_eq!(*greeting[1], format!("Process id: {}", node.id()));
     assert_eq!(*greeting[3], format!("  export CAMPANILE_ENDPOINT=http://{address}"));
     assert!(campanile_cli::command().try_get_matches_from(shell_words(greeting[4])).is_ok(), "{greeting:?}");

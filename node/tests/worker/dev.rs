@@ -1,5 +1,7 @@
 //! Tests `campanile serve --dev --worker`, which is a node and a worker in one process.
 
+use std::io::Write;
+use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt;
 
 use campanile_testkit::ports::free_address;
@@ -12,27 +14,52 @@ fn a_test_node_with_a_worker_runs_commands_and_stops_them_when_it_ends() {
     let folder = tempfile::tempdir().unwrap();
     let (data, pids) = (folder.path().join("data"), folder.path().join("pids"));
     let address = free_address().to_string();
+    // Where the kernel does not tell who connects, the command line finds the token in this directory.
+    let binary = || {
+        let mut line = binary();
+        line.env("XDG_CONFIG_HOME", folder.path());
+        line
+    };
     let mut line = binary();
+    line.env("CAMPANILE_ENDPOINT", "https://another.example");
     line.args(["serve", "--dev", "--worker", "--listen", &address, "--data-dir"]).arg(&data);
     let node = Process::start(line);
-    let command = format!("echo $$ >> {}; exec sleep 600", pids.display());
+    let command = format!("echo $$ $CAMPANILE_ENDPOINT >> {}; exec sleep 600", pids.display());
     let created = wait_for(|| {
         let mut create = binary();
-        // Only on Linux can a node tell who connects. Elsewhere it writes a token.
-        let token = data.join("admin.token");
-        create.envs(token.exists().then_some(("CAMPANILE_TOKEN_FILE", &token)));
         create.args(["schedule", "create", "job", "--every", "1s", "--overlap", "skip"]);
         let output = create.args(["--command", &command, "--endpoint", &address]).output().unwrap();
         // 4: an earlier request created it, although its response was lost.
         matches!(output.status.code(), Some(0 | 4))
     });
     assert!(created, "the schedule was not created");
-    let pid = lines(&pids, 1).remove(0);
-    assert!(is_running(&pid));
+    let printed = lines(&pids, 1).remove(0);
+    let (pid, endpoint) = printed.split_once(' ').unwrap();
+    assert!(is_running(pid));
+    assert_eq!(endpoint, format!("http://{address}"));
+
+    let status = |headers: &str| {
+        let mut stream = TcpStream::connect(&address).unwrap();
+        write!(stream, "GET /v1/schedules HTTP/1.0\r\n{headers}\r\n\r\n").unwrap();
+        std::io::read_to_string(stream).unwrap()[9..12].to_owned()
+    };
+    let token = std::fs::read_to_string(data.join("admin.token")).unwrap();
+    for proxied in [
+        "host: localhost\r\nx-forwarded-for: 203.0.113.9",
+        "host: localhost\r\nvia: 1.1 a",
+        "host: a.example",
+    ] {
+        assert_eq!(status(proxied), "401", "{proxied}");
+        assert_eq!(
+            status(&format!("{proxied}\r\nauthorization: Bearer {}", token.trim())),
+            "200",
+            "{proxied}"
+        );
+    }
     let ended = node.stopped();
     assert_eq!(ended.code, Some(0), "{}", ended.err);
     assert!(!ended.err.contains(" INFO "), "{}", ended.err);
-    assert!(!is_running(&pid), "the command still runs");
+    assert!(!is_running(pid), "the command still runs");
 }
 
 #[test]

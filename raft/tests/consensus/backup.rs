@@ -97,13 +97,14 @@ async fn a_restore_sets_the_clock_to_now_and_a_future_backup_restores_only_defin
         let data = folder.path().join("data");
         let mut staging = StagedBackup::into_empty(&data).unwrap();
         staging.write_all(&file).unwrap();
-        if definitions_only { staging.finish_definitions() } else { staging.finish(false) }.unwrap();
+        if definitions_only { staging.finish_definitions(true) } else { staging.finish(false) }.unwrap();
         let options = Options { data, clock: Arc::new(move || now), ..cluster.options(0) };
         let restored = restore::restore(&options, &restore::staged(&options.data).unwrap()).unwrap();
         assert_eq!(restored.node, NodeId(1_100), "no node of the old cluster has this id");
 
         let node = within(Consensus::start(options, cluster.listener(0).await)).await.unwrap();
         assert_eq!(node.machine().clock(), now);
+        assert_eq!(node.machine().held_gap().is_some(), definitions_only);
         let rows = node.ledger().head().rows;
         assert_eq!(rows < 100, definitions_only, "{rows} rows");
         within(node.stop()).await;

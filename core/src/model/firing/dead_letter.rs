@@ -11,6 +11,9 @@ use crate::primitives::format::Since;
 use crate::primitives::id::AttemptNumber;
 use crate::primitives::time::Timestamp;
 
+/// The error of a firing that a restore has not let start.
+pub const MAY_HAVE_RUN: &str = "it may have run between the backup and the restore, so it was not started";
+
 /// A firing that failed permanently.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeadLetterRecord {
@@ -41,6 +44,32 @@ pub struct DeadLetterRecord {
 }
 
 impl DeadLetterRecord {
+    /// Returns the dead letter of a plain run that a restore has not let start.
+    pub(crate) fn in_doubt(
+        firing: FiringId,
+        schedule: ScheduleName,
+        kind: FiringKind,
+        ended_at: Timestamp,
+    ) -> Self {
+        Self {
+            firing,
+            schedule,
+            queue: None,
+            kind,
+            state: FiringResult::Unknown,
+            ended_at,
+            attempts: AttemptNumber(0),
+            status: None,
+            error: MAY_HAVE_RUN.into(),
+            worker: None,
+            timer: Since(None),
+            chain_at: Since(None),
+            payload: Since(Some(None)),
+            follows_item: Since(false),
+            needs_repair: Since(false),
+        }
+    }
+
     /// Returns the scheduled time of the first firing of its chain, if it was a follow-up or repeated one.
     pub fn chain_time(&self) -> Option<Timestamp> {
         self.chain_at.0.or(self.kind.cause().map(|cause| cause.scheduled_at))

@@ -53,6 +53,12 @@ impl Firing {
         }
     }
 
+    /// Returns true if it is the job of a timer or a one-off time, which no later run makes up for. A monitor has no job.
+    pub(crate) fn happens_once(&self) -> bool {
+        let is_one_off = self.kind.is_scheduled() && self.definition.is_one_off();
+        (self.timer.0.is_some() || is_one_off) && self.definition.target.ping().is_none()
+    }
+
     /// Returns its work, as far as a format version can store it.
     pub(crate) fn recorded_work(&self, format: FormatVersion) -> Since<12, Work> {
         Since(if format.has(Gate::ExclusiveRuns) { self.work() } else { Work::default() })

@@ -69,5 +69,9 @@ gates! {
         FailuresNeedRepair,
         /// The state records which channels have accepted an alert about each open problem.
         Receipts,
+        /// A timer or a one-off run that a restore does not start becomes a dead letter, or is held while those are full.
+        RestoreKeepsWork,
+        /// Each job that a restricted token has put into a queue needs admission, and not only a command.
+        QueueAdmission,
     }
 }

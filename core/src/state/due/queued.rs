@@ -234,9 +234,9 @@ pub struct QueueIndex {
     firsts: OrdMap<(Key, Group), (SortKey, FiringRoute)>,
     /// The number of waiting firings with a key and a requirement, for queues that have any.
     restricted: OrdMap<Arc<str>, u32>,
-    /// The number of waiting [restricted commands](crate::model::definition::Definition::restricted_command), for queues that
+    /// The number of waiting [restricted jobs](crate::model::definition::Definition::is_restricted), for queues that
     /// have any.
-    restricted_commands: OrdMap<Arc<str>, u32>,
+    restricted_jobs: OrdMap<Arc<str>, u32>,
     /// The number of leased firings of each key.
     leased_of_key: OrdMap<Key, u32>,
     /// The maximum number of leased firings per key, for queues where it is not 1.
@@ -268,7 +268,7 @@ pub(super) struct QueueKey {
     pub(super) route: FiringRoute,
     /// False for timers, which have limits of their own.
     pub(super) counts_in_namespace: bool,
-    pub(super) is_restricted_command: bool,
+    pub(super) is_restricted: bool,
 }
 
 impl QueueIndex {
@@ -546,7 +546,7 @@ impl QueueIndex {
     fn count_restricted(&mut self, slot: &QueueKey, by: i32) {
         for (numbers, counts) in [
             (&mut self.restricted, slot.key.is_some() && slot.group.is_some()),
-            (&mut self.restricted_commands, slot.is_restricted_command),
+            (&mut self.restricted_jobs, slot.is_restricted),
         ] {
             if counts {
                 match numbers.get(&slot.queue).copied().unwrap_or(0).strict_add_signed(by) {
@@ -557,9 +557,9 @@ impl QueueIndex {
         }
     }
 
-    /// Returns true if a [restricted command](crate::model::definition::Definition::restricted_command) waits in a queue.
-    pub(crate) fn has_restricted_commands(&self, queue: &str) -> bool {
-        self.restricted_commands.contains_key(queue)
+    /// Returns true if a [restricted job](crate::model::definition::Definition::is_restricted) waits in a queue.
+    pub(crate) fn has_restricted_jobs(&self, queue: &str) -> bool {
+        self.restricted_jobs.contains_key(queue)
     }
 
     fn count_in_namespace(&mut self, slot: &QueueKey, by: i32) {
@@ -632,7 +632,7 @@ mod tests {
             group: None,
             route: FiringRoute::default(),
             counts_in_namespace: true,
-            is_restricted_command: false,
+            is_restricted: false,
         }
     }
 

@@ -384,7 +384,13 @@ impl Generator {
             return self.step(rest, runner);
         }
         match self.rng.below(2_000) {
-            0 => return Some("recreate\nleader".into()),
+            0 => {
+                return Some(
+                    self.rng
+                        .pick(&["recreate\nleader", "recreate record", "recreate record hold"])
+                        .to_owned(),
+                );
+            }
             1 => return Some(format!("clock {}\nidle-tick", shown(runner.now() + Span::from_secs(7_300)))),
             // A proposal waits, and other commands come first.
             2..100 => {

@@ -146,10 +146,19 @@ impl Audit {
     }
 
     /// Checks that a restore of the definitions has lost nothing, and continues with the new cluster.
-    pub fn recreated(&mut self, old: &Machine, Recreated { machine: new, rows, refused }: &Recreated) {
+    pub fn recreated(&mut self, old: &Machine, Recreated { machine: new, rows, refused, .. }: &Recreated) {
         invariant::check(new).expect("the invariants hold");
         assert!(refused.is_empty(), "a restore has refused {refused:?}");
-        assert_eq!(old.timer_usage().count, new.timer_usage().count, "a restore has lost timers");
+        // A timer that has fired and not ended becomes pending again, or a dead letter.
+        let open = |state: &Machine| {
+            let fired = state
+                .live_firings()
+                .filter(|it| it.timer.0.is_some() && it.definition.target.ping().is_none());
+            let fired = fired.filter(|it| state.schedule(it.id.uid).is_some()).count();
+            let failed = state.dead_letters().iter().filter(|it| it.timer.0.is_some()).count();
+            state.timer_usage().count + (fired + failed) as u64
+        };
+        assert_eq!(open(old), open(new), "a restore has lost timers");
         let rules = Rules::after_recreate(rows, new);
         *self = Self { cases: std::mem::take(&mut self.cases), rules, ..Self::default() };
     }

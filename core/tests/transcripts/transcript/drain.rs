@@ -9,7 +9,8 @@ use campanile_core::model::definition::WorkerSelection;
 use campanile_core::model::event::Event;
 use campanile_core::model::firing::{Firing, FiringKind};
 use campanile_core::model::maintenance::MaintenanceKind;
-use campanile_core::model::schedule::ScheduleState::Finished;
+use campanile_core::model::schedule::Schedule;
+use campanile_core::model::schedule::ScheduleState::{Finished, Paused};
 use campanile_core::primitives::time::{Span, Timestamp};
 use campanile_core::query;
 
@@ -88,6 +89,14 @@ fn end_holds(machine: &Machine) -> Vec<String> {
     lines.extend(
         unknown.map(|(queue, workers)| format!("workers {queue}{}", selection(workers, "needs", "handler"))),
     );
+    // "A timer or a one-off run that the release skips becomes a dead letter, or stays pending and held if those are full."
+    let lacks_room =
+        |it: &Arc<Schedule>| matches!(&it.state, Paused { note, .. } if note.contains("restore"));
+    if machine.by_name(Bound::Unbounded).any(lacks_room) {
+        lines.extend(
+            machine.dead_letters().iter().map(|it| format!("discard {}", firing_words(machine, it.firing))),
+        );
+    }
     let stopped = machine.by_name(Bound::Unbounded).filter(|it| !it.is_active() && it.state != Finished);
     lines.extend(stopped.map(|schedule| format!("resume {}", schedule.name)));
     lines

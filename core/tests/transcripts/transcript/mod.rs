@@ -132,7 +132,7 @@ impl Runner {
             "work-until" => drain::work_until(self, instant(words.word(1))),
             "leader" => self.become_leader(&words),
             "restart" => self.restart(),
-            "recreate" => self.recreate(),
+            "recreate" => self.recreate(&words),
             "back-up" => restore::back_up(self),
             "restore" => restore::restore(self, &words),
             "gap" => restore::gap(self),
@@ -258,20 +258,28 @@ impl Runner {
         vec![format!("restarted at {}", self.machine.applied())]
     }
 
-    /// Starts a new cluster with the schedule definitions of this one.
-    fn recreate(&mut self) -> Vec<String> {
+    /// `recreate [record [hold]]`: starts a new cluster with the schedule definitions of this one. With `record`, it begins as a
+    /// restored node does.
+    fn recreate(&mut self, words: &Words) -> Vec<String> {
         self.verify();
-        let recreated = recreate(&self.machine, self.machine.applied(), self.clock);
+        let recreated =
+            recreate(&self.machine, self.machine.applied(), self.clock, self.machine.format_level());
         self.backup = None;
         self.audit.recreated(&self.machine, &recreated);
-        let Recreated { machine, rows, refused } = recreated;
+        let Recreated { machine, rows, from, refused } = recreated;
         let runs_with_ordinal = rows.into_iter().flat_map(|(index, rows)| {
             (0..).zip(rows).map(move |(n, row)| (RowPosition { index, n }, row)).collect::<Vec<_>>()
         });
         (self.machine, self.rows, self.past) =
             (machine, runs_with_ordinal.collect(), past_times::Ledger::default());
         let events = self.rows.iter().map(|(position, row)| show::event(position.index, row));
-        events.chain(refused.iter().map(|(name, why)| format!("{name}: {why:?}"))).collect()
+        let mut output: Vec<_> =
+            events.chain(refused.iter().map(|(name, why)| format!("{name}: {why:?}"))).collect();
+        if words.flag("record") {
+            self.clock = self.clock.max(from.next_millis());
+            output.extend(restore::record(self, from, words));
+        }
+        output
     }
 
     /// Plans now, and keeps the proposal for a later `apply`.

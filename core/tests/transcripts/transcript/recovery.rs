@@ -3,6 +3,7 @@
 //! 1. No `at_most_once` work starts in both.
 //! 2. After `release skip`, nothing starts again that the lost cluster started by itself.
 //! 3. A restore ends nothing that the lost cluster cannot have run.
+//! 4. A timer or a one-off time that the release skips becomes a dead letter.
 //!
 //! The two clusters give the same work different ids, so [`Recovery::name`] names it by what it descends from. The checks read
 //! rows and plain fields of the state, and call none of the code that decides.
@@ -18,6 +19,7 @@ use campanile_core::model::schedule::ScheduleState;
 use campanile_core::primitives::id::{BackfillId, ScheduleUid};
 use campanile_core::primitives::time::Timestamp;
 use campanile_core::recurrence::period::Period;
+use campanile_core::recurrence::spec::Spec;
 
 use super::audit::Entry;
 
@@ -38,6 +40,8 @@ pub struct Recovery {
     history: Vec<Step>,
     pub lost: Lost,
     restored: Option<Restored>,
+    /// Such a restore keeps its own rules.
+    has_format_6_restore: bool,
 }
 
 #[derive(Clone)]
@@ -104,6 +108,9 @@ impl Recovery {
             self.read(entry, &row.event, row.at);
             self.nothing_starts_twice(entry, &row.event);
             self.nothing_innocent_ends(entry, &row.event);
+            if entry.before.format_level().0 >= 12 && !self.has_format_6_restore {
+                self.skipped_work_is_kept(entry, &row.event);
+            }
         }
     }
 
@@ -115,6 +122,7 @@ impl Recovery {
             Event::BackfillCreated { id, .. } => _ = self.backfills.insert(*id, self.cluster),
             Event::TimersChanged { .. } => self.history.push(Step::Request),
             Event::Restored { .. } => {
+                self.has_format_6_restore = entry.before.format_level().0 < 7;
                 let is_paused =
                     |state: &ScheduleState| matches!(state, ScheduleState::Paused { until: None, .. });
                 let paused = entry.before.schedules_after(None).filter(|it| is_paused(&it.state));
@@ -246,6 +254,37 @@ impl Recovery {
             !is_skipped || !self.lost.started_by_itself.contains(work),
             "skipped work has started again: {work}"
         );
+    }
+
+    fn skipped_work_is_kept(&self, entry: &Entry<'_>, event: &Event) {
+        let job = |uid| entry.before.schedule(uid).filter(|it| it.definition.target.ping().is_none());
+        let is_one_off = |uid| {
+            job(uid).is_some_and(|it| matches!(&*it.definition.specs, [Spec::At(_)]))
+                && entry
+                    .after
+                    .schedule(uid)
+                    .is_none_or(|it| Some(it.revision) == job(uid).map(|old| old.revision))
+        };
+        match event {
+            Event::Cancelled { firing, by } if &**by == OPERATOR && job(firing.uid).is_some() => {
+                let origin = self.work[firing].split(' ').nth(1);
+                let is_single = origin == Some("timer") || origin == Some("time") && is_one_off(firing.uid);
+                let is_job = entry
+                    .before
+                    .firing(*firing)
+                    .is_none_or(|it| Some(it.revision) == job(firing.uid).map(|it| it.revision));
+                // Another failure in the same entry can evict any dead letter.
+                let has_evicted = entry.after.dead_letters().len() >= entry.after.capacities().dead_letters;
+                assert!(
+                    !is_single || !is_job || has_evicted || entry.after.dead_letters().get(*firing).is_some(),
+                    "skipped work has vanished: {firing:?}"
+                );
+            }
+            Event::Skipped { uid, reason: SkipReason::Frozen(_), freeze, .. } if freeze.0.is_none() => {
+                assert!(!is_one_off(*uid), "skipped work has vanished: a time of {uid}");
+            }
+            _ => {}
+        }
     }
 
     fn nothing_innocent_ends(&self, entry: &Entry<'_>, event: &Event) {

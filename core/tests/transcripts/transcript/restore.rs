@@ -3,6 +3,7 @@
 use campanile_core::machine::Machine;
 use campanile_core::machine::command::{Operation, ReleaseRestore};
 use campanile_core::primitives::format::{FormatVersion, Needs};
+use campanile_core::primitives::time::Timestamp;
 
 use super::audit::Audit;
 use super::past_times::Ledger;
@@ -36,6 +37,11 @@ pub fn restore(runner: &mut Runner, words: &Words) -> Vec<String> {
     let from = machine.clock();
     runner.clock = runner.now();
     (runner.machine, runner.past, runner.audit) = (machine, past, audit);
+    record(runner, from, words)
+}
+
+/// Begins a restored cluster whose recovery window starts at `from`.
+pub fn record(runner: &mut Runner, from: Timestamp, words: &Words) -> Vec<String> {
     runner.held.clear();
     runner.execute("leader");
     runner.execute(&format!(

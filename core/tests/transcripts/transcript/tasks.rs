@@ -102,12 +102,13 @@ pub fn check(entry: &Entry<'_>) {
     no_worker_gets_a_second_suspect(entry);
     an_application_gets_only_its_own_work(entry);
     if entry.has_format_11() {
-        a_restricted_command_runs_only_where_it_is_admitted(entry);
+        a_restricted_job_runs_only_where_it_is_admitted(entry);
     }
 }
 
-/// "A command that a restricted token has written runs only where its namespace is admitted by name."
-fn a_restricted_command_runs_only_where_it_is_admitted(entry: &Entry<'_>) {
+/// "A job that a restricted token has written runs only where its namespace is admitted by name." Format version 11 promised that
+/// only for commands.
+fn a_restricted_job_runs_only_where_it_is_admitted(entry: &Entry<'_>) {
     let (Operation::LeaseOps(batch), Reply::LeaseOpsResult(result)) = (&entry.command.body, entry.reply)
     else {
         return;
@@ -123,7 +124,8 @@ fn a_restricted_command_runs_only_where_it_is_admitted(entry: &Entry<'_>) {
             // The author of the revision that runs counts, whatever the firing says.
             let used =
                 if live.revision == schedule.revision { &schedule.definition } else { &live.definition };
-            let is_restricted = used.has_limited_author.0 && used.target.command().is_some();
+            let is_restricted = used.has_limited_author.0
+                && (entry.before.format_level().0 >= 12 || used.target.command().is_some());
             if is_restricted && leased.iter().flatten().any(|it| it.lease == *lease) {
                 let (team, queue) = (schedule.name.namespace(), entry.after.queue_settings(&take.queue));
                 let mut named = take.namespaces.0.0.iter().chain(&queue.namespaces.0.0);
@@ -131,7 +133,7 @@ fn a_restricted_command_runs_only_where_it_is_admitted(entry: &Entry<'_>) {
                     named.any(|it| **it == *team) || take.queue.starts_with(&format!("{team}."));
                 assert!(
                     is_admitted,
-                    "a restricted command has gone to a worker that does not name its namespace"
+                    "a restricted job has gone to a worker that does not name its namespace"
                 );
             }
         }

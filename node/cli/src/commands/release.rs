@@ -18,7 +18,7 @@ pub(super) struct ReleaseArgs {
     /// Let jobs start again, and run the in-doubt work
     #[arg(long, conflicts_with = "skip")]
     run: bool,
-    /// Let jobs start again, and skip the in-doubt work
+    /// Let jobs start again, and skip the in-doubt work; its timers and one-off runs become dead letters
     #[arg(long)]
     skip: bool,
 }
@@ -53,8 +53,11 @@ pub(super) async fn run(
         io.message("the cluster is held; add --run to run this work, or --skip to leave it out");
         return Ok(());
     }
-    let (choice, done) =
-        if args.run { ("run", "runs, unless it is at_most_once") } else { ("skip", "is skipped") };
+    let (choice, done) = if args.run {
+        ("run", "runs, unless it is at_most_once")
+    } else {
+        ("skip", "is skipped; `campanile dead-letter ls` has its timers and one-off runs")
+    };
     client.send(&ApiRequest::post("/v1/restore/release", json!({ "gap": choice }))).await?;
     io.message(&format!("jobs start again, and this work {done}"));
     Ok(())

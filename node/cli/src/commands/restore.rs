@@ -26,16 +26,16 @@ pub(super) struct RestoreArgs {
     /// first, then the others with empty directories
     #[arg(long, value_name = "DIR", required_unless_present = "verify_only")]
     data: Option<PathBuf>,
-    /// Restore only schedules, calendars, queues and secrets, as if they were new. Use it if a wrong clock has dated
+    /// Restore schedules, timers and settings as if they were new, without the history. Use it if a wrong clock has dated
     /// the backup in the future
     #[arg(long, requires = "data")]
     definitions_only: bool,
     /// Start no job until you decide with `campanile cluster release` whether to run or skip the work that was due
     /// since the backup (the default)
-    #[arg(long, requires = "data", conflicts_with = "definitions_only", overrides_with = "no_hold")]
+    #[arg(long, requires = "data", overrides_with = "no_hold")]
     hold: bool,
     /// Start jobs at once, and run that work again
-    #[arg(long, requires = "data", conflicts_with = "definitions_only")]
+    #[arg(long, requires = "data")]
     no_hold: bool,
     /// Read the whole backup and show its contents, without restoring it
     #[arg(long, conflicts_with = "data")]
@@ -55,7 +55,7 @@ pub(super) fn run(args: &RestoreArgs, io: &mut Io<'_>) -> Result<(), CliError> {
     let seen = |read| reading(&mut progress, io, read, bytes);
     let read = match &args.data {
         None => inspect(&args.file, seen),
-        Some(data) if args.definitions_only => stage_definitions(&args.file, data, seen),
+        Some(data) if args.definitions_only => stage_definitions(&args.file, data, !args.no_hold, seen),
         Some(data) => put(&args.file, data, now, !args.no_hold, seen),
     };
     progress.clear(io);
@@ -64,18 +64,18 @@ pub(super) fn run(args: &RestoreArgs, io: &mut Io<'_>) -> Result<(), CliError> {
         return print(io, args.output.format, &contents, FILE, &args.file);
     };
     print(io, args.output.format, &contents, DATA, data)?;
-    if let Some(gap) = &contents.gap {
-        if args.output.format == Format::Table && gap.schedules > 0 {
-            writeln!(io.out)?;
-            release::print_work(io, gap)?;
-        }
-        if !args.no_hold {
-            io.message("the cluster starts held: no job runs until `campanile cluster release`");
-        }
+    if let Some(gap) =
+        contents.gap.as_ref().filter(|gap| args.output.format == Format::Table && gap.schedules > 0)
+    {
+        writeln!(io.out)?;
+        release::print_work(io, gap)?;
+    }
+    if !args.no_hold {
+        io.message("the cluster starts held: no job runs until `campanile cluster release`");
     }
     if args.definitions_only {
         io.message(
-            "restored schedules, calendars, queues and secrets; the new cluster starts with an empty ledger",
+            "restored schedules, timers, calendars, queues and secrets; the new cluster starts with an empty ledger",
         );
         io.warn("pauses, freezes and silences that a wrong clock has ended early are not restored; set them again");
     }

@@ -75,12 +75,9 @@ pub(crate) struct Locked {
 
 impl Directory {
     pub(crate) fn locate() -> Result<Self, CliError> {
-        let variable = |name| std::env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
-        let base = variable("XDG_CONFIG_HOME").or_else(|| Some(variable("HOME")?.join(".config")));
-        let base = base.ok_or_else(|| {
+        campanile_process::local_token::config_directory().map(Self).ok_or_else(|| {
             CliError::usage("there is no directory for contexts", "set HOME or XDG_CONFIG_HOME")
-        })?;
-        Ok(Self(base.join("campanile")))
+        })
     }
 
     /// Returns false if the file is missing or inaccessible. After `sudo`, `HOME` can belong to another user.

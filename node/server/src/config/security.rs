@@ -1,5 +1,5 @@
 //! The sections `[tls]`, `[secrets]` and `[oidc]`, and the rules for ports that other machines can reach. A `--dev`
-//! node on such a port, as in a container, generates its own token, and so does a node that cannot tell its user from others.
+//! node generates its own token, and so does a node that cannot tell its user from others.
 
 use std::fmt;
 use std::fs::{self, DirBuilder, OpenOptions};
@@ -450,13 +450,14 @@ pub(super) fn warnings(config: &Config) -> Vec<String> {
         .collect()
 }
 
-/// Generates an admin token for a node that has none and needs one: for `--dev` on a port that other machines can reach, and on
+/// Generates an admin token for a node that has none and needs one: for `--dev`, and on
 /// loopback if the system does not tell who connects. The token is kept in the data directory, so it survives a restart.
 pub(super) fn generate_token(config: &mut Config, settings: &mut Settings, is_dev: bool) {
     let is_local = config.api.listen.is_loopback();
     // A missing data directory is reported later.
     let can_have_one = config.api.token_file.is_none() && !config.data_dir.as_os_str().is_empty();
-    if !can_have_one || if is_local { local_user::can_identify() } else { !is_dev } {
+    let needs_one = is_dev || is_local && !local_user::can_identify();
+    if !can_have_one || !needs_one {
         return;
     }
     let file = config.data_dir.join(TOKEN_FILE);

@@ -313,6 +313,9 @@ impl FiringBuilder {
             ("cancelled", Some(by)) if &**by == BY_EARLY_PING => Some(
                 "its ping came just before the scheduled time, and is recorded as a manual run".to_owned(),
             ),
+            ("cancelled", Some(by)) if machine.dead_letters().get(id).is_some_and(|it| &*it.error == MAY_HAVE_RUN) => {
+                Some(format!("skipped by {by}: {MAY_HAVE_RUN}"))
+            }
             ("cancelled", Some(by)) => Some(format!("cancelled by {by}")),
             ("cancelled", None) if cancel_requested_at.is_some() => {
                 Some("cancelled, so that a newer firing could start".to_owned())

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use campanile_core::machine::Machine;
 use campanile_core::model::definition::ScheduleName;
 use campanile_core::model::event::{DISMISS_INCIDENT, Event};
+use campanile_core::model::maintenance::Maintenance;
 use campanile_core::model::queue::Namespaces;
+use campanile_core::model::schedule::Schedule;
 use campanile_core::model::token::{Access, Scope, Token};
 use campanile_core::state::roster::{WorkerKey, all_of_host};
 
@@ -125,10 +127,32 @@ impl NamespaceFilter {
         self.owns_queue(machine, queue) || self.used_queues(machine).any(|used| **used == *queue)
     }
 
+    /// Returns true if its user can read a calendar: it belongs to no other namespace, or a selected schedule uses it.
+    pub(crate) fn sees_calendar(&self, machine: &Machine, name: &str) -> bool {
+        let uses =
+            |schedule: &Schedule| schedule.definition.exclude.iter().any(|it| it.calendar() == Some(name));
+        self.foreign_owner(machine, name).is_none() || self.schedules(machine).any(uses)
+    }
+
+    /// Returns true if its user can read a freeze or a silence: it is for a selected namespace or for the whole cluster, or
+    /// its labels select one of their schedules.
+    pub(crate) fn sees_window(&self, machine: &Machine, Maintenance { selector, .. }: &Maintenance) -> bool {
+        match &selector.namespace {
+            Some(namespace) => self.has(namespace),
+            None if self.is_all() || selector.labels.is_empty() => true,
+            None => self.schedules(machine).any(|schedule| selector.selects(schedule)),
+        }
+    }
+
+    /// Returns the schedules of the selected namespaces. Empty if all are selected.
+    fn schedules<'a>(&'a self, machine: &'a Machine) -> impl Iterator<Item = &'a Schedule> {
+        self.names.iter().flat_map(|namespace| machine.in_namespace(namespace)).map(|schedule| &**schedule)
+    }
+
     /// Returns the queues that the schedules of the selected namespaces use, and are allowed to. Empty if all are selected.
     pub(crate) fn used_queues<'a>(&'a self, machine: &'a Machine) -> impl Iterator<Item = &'a Arc<str>> {
-        let schedules = self.names.iter().flat_map(|namespace| machine.in_namespace(namespace));
-        let queues = schedules.filter_map(|schedule| schedule.definition.target.limiting_queue());
+        let queues =
+            self.schedules(machine).filter_map(|schedule| schedule.definition.target.limiting_queue());
         queues
             .filter(|name| machine.queue(name).is_none_or(|queue| queue.settings.namespaces.0.is_all()))
             .filter(|name| self.foreign_owner(machine, name).is_none())

@@ -243,10 +243,10 @@ pub(super) fn describe_hold_of(
     }
 }
 
-/// Says what a command that [needs admission](Job::needs_admission) waits for.
+/// Says what a job that [needs admission](Job::needs_admission) waits for.
 pub(crate) fn describe_admission(namespace: &str, queue: &str) -> String {
     format!(
-        "a token for some namespaces has written this command, and no worker of queue {queue} admits {namespace}: start one with \
+        "a token for some namespaces has written this job, and no worker of queue {queue} admits {namespace}: start one with \
          `campanile worker --queue {queue} --namespace {namespace}`"
     )
 }

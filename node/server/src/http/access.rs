@@ -11,12 +11,17 @@ use axum::http::{HeaderMap, Method};
 use campanile_api::problem::{Code, Problem};
 use campanile_core::model::token::{Access, Scope};
 use campanile_core::primitives::format;
+use campanile_core::state::recovery_window::FREEZE;
 use serde_json::{Value, json};
 
-use super::App;
 use super::serve::{self, InProgress};
+use super::{App, browser, restore_hold};
 use crate::auth::Principal;
 use crate::local_user::ClientSocket;
+
+/// The headers that proxies and tunnels add.
+const PROXY_HEADERS: [&str; 6] =
+    ["forwarded", "via", "x-forwarded-for", "x-forwarded-host", "x-forwarded-proto", "x-real-ip"];
 
 /// What a user needs for an operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -92,7 +97,7 @@ const RULES: &[(&str, Needs, Area)] = &[
     ("DELETE /v1/applications/{namespace}/{name}/deployments/{id}", Needs::Write, Area::Namespace),
     // Unless it is a dry run, the handler needs the scope write.
     ("POST /v1/apply", Needs::Read, Area::Filtered),
-    ("POST /v1/preview", Needs::Read, Area::Shared),
+    ("POST /v1/preview", Needs::Read, Area::Filtered),
     ("GET /v1/backfills", Needs::Read, Area::Filtered),
     ("POST /v1/backfills", Needs::Operate, Area::Filtered),
     ("GET /v1/backfills/{id}", Needs::Read, Area::Filtered),
@@ -142,8 +147,8 @@ const RULES: &[(&str, Needs, Area)] = &[
     ("DELETE /v1/recipients", Needs::Write, Area::Cluster),
     ("PUT /v1/recipients/{namespace}", Needs::Write, Area::Namespace),
     ("DELETE /v1/recipients/{namespace}", Needs::Write, Area::Namespace),
-    ("GET /v1/calendars", Needs::Read, Area::Shared),
-    ("GET /v1/calendars/{name}", Needs::Read, Area::Shared),
+    ("GET /v1/calendars", Needs::Read, Area::Filtered),
+    ("GET /v1/calendars/{name}", Needs::Read, Area::Filtered),
     ("PUT /v1/calendars/{name}", Needs::Write, Area::Prefix),
     ("DELETE /v1/calendars/{name}", Needs::Write, Area::Prefix),
     ("GET /v1/secrets", Needs::Read, Area::Filtered),
@@ -218,20 +223,33 @@ impl Needs {
 
 /// Adds the authenticated user to a request. Returns a guard that keeps the connection busy.
 pub(crate) async fn authenticate(app: &App, request: &mut Request) -> Result<Option<InProgress>, Problem> {
-    // A call within the process has no socket.
-    if app.authenticator.is_none()
-        && request.extensions().get::<Arc<ClientSocket>>().is_some_and(|socket| !socket.is_own())
-    {
-        let detail = "this node has no tokens, so it serves only the user who has started it, and root: connect as that user, \
-                      or set api.token_file on the node";
+    if app.authenticator.is_none() && !is_from_owner(request) {
+        let detail = "this node has no tokens, so it serves only the user who has started it, and root, and nothing that a proxy \
+                      passes on: connect as that user, or set api.token_file on the node";
         return Err(Problem::new(Code::Unauthenticated, detail));
     }
     if is_public(request) {
         return Ok(None);
     }
-    let principal = principal(app, request.headers()).await?;
+    let principal = match principal(app, request.headers()).await {
+        Err(problem)
+            if problem.code == Code::Unauthenticated && app.trusts_owner && is_from_owner(request) =>
+        {
+            Principal::anonymous()
+        }
+        other => other?,
+    };
     request.extensions_mut().insert(principal);
     serve::begin(request)
+}
+
+/// Returns true if a program of the node's own user has sent a request for itself. A proxy that this user runs has such a socket
+/// too, and so has a browser that a foreign page has tricked into using another name for this machine.
+fn is_from_owner(request: &Request) -> bool {
+    // A call within the process has no socket.
+    request.extensions().get::<Arc<ClientSocket>>().is_none_or(|socket| socket.is_own())
+        && !PROXY_HEADERS.iter().any(|name| request.headers().contains_key(*name))
+        && browser::check_host(request).is_ok()
 }
 
 /// Returns the user of a request with these headers.
@@ -262,9 +280,32 @@ pub(crate) async fn authorize(app: &App, request: Request) -> Result<Request, Pr
     };
     if needs != Needs::Nothing {
         let no_user = || Problem::new(Code::Unauthenticated, "the request has no user");
-        check(app, parts.extensions.get().ok_or_else(no_user)?, needs, area, parameter)?;
+        let user = parts.extensions.get().ok_or_else(no_user)?;
+        check(app, user, needs, area, parameter)?;
+        if !parts.method.is_safe() || needs.accepts_backup() {
+            let route = parts.extensions.get::<MatchedPath>().map_or("", MatchedPath::as_str);
+            check_hold(app, user, needs, (route, parameter("name")))?;
+        }
     }
     Ok(Request::from_parts(parts, body))
+}
+
+/// Fails if the hold of a restored cluster forbids a write to a route, or a copy of all data, with this name as its parameter.
+fn check_hold(app: &App, user: &Principal, needs: Needs, (route, name): (&str, &str)) -> Result<(), Problem> {
+    let starts_job =
+        || ["/timers", "/timers/{key}", "/trigger", "/ping"].iter().any(|end| route.ends_with(end));
+    match needs {
+        _ if route == "/v1/restore/release" || route == "/v1/freezes/{name}" && name == FREEZE => {
+            restore_hold::check_release(app, user)
+        }
+        // An application that declares its schedules waits for a cluster that is not ready.
+        Needs::Write => restore_hold::check_change(app, user, Code::NotReady),
+        Needs::Operate if starts_job() => Ok(()),
+        Needs::Operate | Needs::Admin | Needs::Backup | Needs::WriteOrBackup => {
+            restore_hold::check_change(app, user, Code::Forbidden)
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Fails if a user may not send a `PUT` to a route, with this name as its parameter.
@@ -273,9 +314,10 @@ pub(super) fn check_put(app: &App, user: &Principal, route: &str, name: &str) ->
     check(app, user, needs, area, |_| name)
 }
 
-/// Fails if a user lacks the scope `write`.
+/// Fails if a user cannot change definitions.
 pub(super) fn check_write(app: &App, user: &Principal) -> Result<(), Problem> {
-    check(app, user, Needs::Write, Area::Filtered, |_| "")
+    check(app, user, Needs::Write, Area::Filtered, |_| "")?;
+    check_hold(app, user, Needs::Write, ("", ""))
 }
 
 /// Returns true if a request needs no token.

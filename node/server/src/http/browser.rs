@@ -46,7 +46,7 @@ pub(crate) fn refuse_foreign_pages(app: &App, request: &Request) -> Result<(), P
 }
 
 /// Rejects a request to another host name than that of the local machine.
-fn check_host(request: &Request) -> Result<(), Problem> {
+pub(super) fn check_host(request: &Request) -> Result<(), Problem> {
     match hosts(request).find(|host| !is_loopback(host)) {
         None => Ok(()),
         Some(host) => Err(Problem::new(

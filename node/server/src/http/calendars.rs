@@ -31,9 +31,10 @@ use crate::service::write::Caller;
 )]
 pub(crate) async fn list(State(app): State<App>, mut params: QueryParams) -> ApiResult {
     let PageParams { limit, page_token } = params.page()?;
+    let visible = params.visible_namespaces();
     let consistency = params.finish_read()?;
     read_state(&app, consistency, move |service, machine| {
-        service.calendars(machine, limit, page_token.as_deref())
+        service.calendars(machine, &visible, limit, page_token.as_deref())
     })
     .await
 }
@@ -49,11 +50,13 @@ pub(crate) async fn list(State(app): State<App>, mut params: QueryParams) -> Api
 )]
 pub(crate) async fn get(
     State(app): State<App>,
+    Extension(user): Extension<Principal>,
     Path(name): Path<String>,
     consistency: Consistency,
 ) -> ApiResult {
     let machine = app.service.replica.read(consistency).await?;
-    let named = machine.calendar(&name).ok_or_else(|| no_such_calendar(&name))?;
+    let named = machine.calendar(&name).filter(|_| user.namespaces().sees_calendar(&machine, &name));
+    let named = named.ok_or_else(|| no_such_calendar(&name))?;
     let shown = Calendar::of(&name, named, machine.calendar_users(&name), CalendarNotes::default());
     Ok(with_etag(json(StatusCode::OK, &shown), named.updated_index))
 }

@@ -508,11 +508,16 @@ pub(crate) async fn set_watermark(
     responses((status = 200, description = "The specs in plain English, their next scheduled times, and warnings.",
         body = Preview)),
 )]
-pub(crate) async fn preview(State(app): State<App>, _: NoParams, body: Body) -> ApiResult {
+pub(crate) async fn preview(
+    State(app): State<App>,
+    Extension(user): Extension<Principal>,
+    _: NoParams,
+    body: Body,
+) -> ApiResult {
     let body = read_body(body).await?;
     let response = app.service.run_blocking(move |service| {
         let query = read(&JsonBody::parse(&body)?)?;
-        service.preview(&service.cluster_handle().state(), &query)
+        service.preview(&service.cluster_handle().state(), &user.namespaces(), &query)
     });
     ok(&response.await?)
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use campanile_core::model::timer::TimerLimits;
 use campanile_core::plan;
 use campanile_core::recurrence::cron;
+use campanile_process::local_token::TokenLink;
 use campanile_process::signals::Signals;
 use campanile_process::telemetry::LogFormat;
 use campanile_raft::tls::{CertificateStore, PeerTls};
@@ -34,8 +35,8 @@ use crate::egress::{EgressPolicy, MemberAddresses};
 use crate::history::{HISTORY_KEYS, HistoryStore};
 use crate::http::{self, ApiServer, ApiTls, BackupServices};
 use crate::leader::Retention;
-use crate::platform;
 use crate::service::restore::RestoreService;
+use crate::{local_user, platform};
 
 /// How long open connections may take to finish during a stop.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -71,8 +72,16 @@ pub(super) async fn run(mut config: Config, args: &ServeArgs) -> Result<(), Serv
         version = env!("CARGO_PKG_VERSION"), cluster = config.cluster.name, api = %config.api.listen,
         peer = config.peer.advertise, data = %config.data_dir.display(), open_files = files.limit(), "starting"
     );
+    let mut _token_link = None;
     if let Some(file) = config.api.token_file.as_ref().filter(|_| config.api.has_generated_token) {
-        tracing::info!(file = %file.display(), "clients need the generated admin token");
+        tracing::info!(file = %file.display(), "the node has generated its admin token");
+        if is_local_only(&config) && !local_user::can_identify() {
+            _token_link = api
+                .local_addr()
+                .and_then(|address| TokenLink::create(address.port(), file))
+                .inspect_err(|error| tracing::warn!(%error, "the command line cannot find the token: set CAMPANILE_TOKEN_FILE"))
+                .ok();
+        }
     }
     let api = ApiServer::start(api, certificates.api_tls(&config)?, files.connections(), &starting(&config));
     runtime::spawn(systemd::report_long_start());
@@ -248,6 +257,7 @@ fn dependencies(
                 oidc,
             })
         }),
+        trusts_owner: is_local_only(config) && local_user::can_identify(),
         api_certificate,
         backup: Some(BackupServices {
             backups: BackupService::new(
@@ -353,6 +363,11 @@ impl Certificates {
     }
 }
 
+/// Returns true if a node has generated its token, and only this machine can reach it. Its own user then needs no setup.
+fn is_local_only(config: &Config) -> bool {
+    config.api.has_generated_token && config.api.listen.is_loopback()
+}
+
 /// Returns the last lines of the start of `serve --dev`: where the dashboard is, and what to type next. There are none
 /// if the log is JSON, because a program reads that.
 fn greeting(args: &ServeArgs, config: &Config, listening: SocketAddr) -> Option<String> {
@@ -376,7 +391,7 @@ fn greeting(args: &ServeArgs, config: &Config, listening: SocketAddr) -> Option<
     if url != DEFAULT_ENDPOINT {
         text += &format!("  export CAMPANILE_ENDPOINT={url}\n");
     }
-    if let Some((_, file)) = generated {
+    if let Some((_, file)) = generated.filter(|_| !is_local_only(config)) {
         text += &format!("  export CAMPANILE_TOKEN_FILE={}\n", file.display());
     }
     text += "  campanile schedule create hello --every 10s --command 'echo hello'\n";

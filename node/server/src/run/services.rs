@@ -79,6 +79,8 @@ pub struct NodeDependencies {
     pub is_preferred_leader: Option<bool>,
     /// Authenticates requests. `None` if no token is configured.
     pub authenticator: Option<Authenticator>,
+    /// See [`AppState::trusts_owner`].
+    pub trusts_owner: bool,
     /// Signs users in at the OIDC issuer. `None` if no client is configured.
     pub sign_in: Option<Arc<SignIn>>,
     /// The certificate of the API. `None` if it does not use TLS.
@@ -175,6 +177,7 @@ impl NodeServices {
         let app = Arc::new(AppState {
             service: Arc::clone(&service),
             authenticator: dependencies.authenticator,
+            trusts_owner: dependencies.trusts_owner,
             sign_in: dependencies.sign_in,
             metrics: Arc::new(move |format| Arc::clone(&gauges).text(format).boxed()),
             hosts: {

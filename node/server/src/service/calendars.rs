@@ -34,11 +34,14 @@ impl Service {
     pub fn calendars(
         &self,
         machine: &Machine,
+        namespaces: &NamespaceFilter,
         limit: usize,
         page_token: Option<&str>,
     ) -> Result<Page<CalendarSummary>, Problem> {
         let after = decode_name_token(page_token)?;
-        let remaining = machine.calendars_after(after.as_deref());
+        let remaining = machine
+            .calendars_after(after.as_deref())
+            .filter(|(name, _)| namespaces.sees_calendar(machine, name));
         let rows =
             remaining.map(|(name, named)| CalendarSummary::of(name, named, machine.calendar_users(name)));
         Ok(Page::by_name(limit, rows, |row| &row.name))

@@ -17,7 +17,7 @@ use super::write::{Caller, WriteError};
 use crate::history::NamespaceFilter;
 
 impl Service {
-    /// Returns a page of the windows of a kind that can select a schedule of these namespaces.
+    /// Returns a page of the windows of a kind that the user of these namespaces can see.
     pub(crate) fn windows(
         &self,
         machine: &Machine,
@@ -30,7 +30,7 @@ impl Service {
         let windows = machine.windows().iter().filter(|window| {
             window.kind == kind
                 && Some(&*window.name) > after.as_deref()
-                && window.selector.namespace.as_deref().is_none_or(|own| namespaces.has(own))
+                && namespaces.sees_window(machine, window)
         });
         let shown = windows.map(|window| Maintenance::of(window, self.now().max(machine.clock())));
         Ok(Page::by_name(limit, shown, |window| &window.name))

@@ -69,6 +69,7 @@ impl<'a> NamespaceCheck<'a> {
         }
         self.check_schedules(old, definition, &mut errors);
         self.check_prefixes(old, definition, &mut errors);
+        errors.extend(self.unadmitted_webhooks(old, definition));
         errors.extend(self.foreign_application(old, definition));
         let old_key = old.and_then(|old| old.concurrency_key.as_deref());
         let key = definition.concurrency_key.as_deref().filter(|key| Some(*key) != old_key);
@@ -148,6 +149,27 @@ impl<'a> NamespaceCheck<'a> {
                 check(&pointer, "queue", name);
             }
         }
+    }
+
+    /// Returns an error for each webhook that would newly share the limits of a queue that does not name a namespace of the
+    /// user. Any other job waits for a worker that admits it, but a webhook has no worker.
+    fn unadmitted_webhooks(&self, old: Option<&Definition>, definition: &Definition) -> Vec<FieldError> {
+        let queue_of = |target: &Target| target.queued_webhook().and(target.limiting_queue()).cloned();
+        let known: Vec<_> = old.into_iter().flat_map(Definition::targets).filter_map(queue_of).collect();
+        let mut errors = Vec::new();
+        for (pointer, target) in definition.targets_with_pointers() {
+            let Some(queue) = queue_of(target).filter(|queue| !known.contains(queue)) else { continue };
+            // The queue of another namespace has its own error.
+            if !self.namespaces.owns_queue(self.machine, &queue)
+                && self.namespaces.foreign_owner(self.machine, &queue).is_none()
+            {
+                let detail = format!("the queue {queue} is shared, and does not admit your namespace");
+                let hint =
+                    format!("{}, or ask an admin to list your namespace in this one", self.use_own("queue"));
+                errors.push(error(&format!("{pointer}/webhook/queue"), detail, hint));
+            }
+        }
+        errors
     }
 
     /// Returns an error if a definition would newly call the task of an application in another namespace.

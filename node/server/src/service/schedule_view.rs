@@ -11,7 +11,7 @@ use campanile_api::health::Health;
 use campanile_api::hold::Hold;
 use campanile_api::maintenance::Maintenance;
 use campanile_api::preview::{Preview, PreviewParams, UpcomingRun, UpcomingRuns};
-use campanile_api::problem::Problem;
+use campanile_api::problem::{Code, Problem};
 use campanile_api::schedule::{LastFiring, Schedule as Shown, ScheduleStatus, state_name};
 use campanile_api::time::Rfc3339;
 use campanile_core::machine::Machine;
@@ -26,10 +26,11 @@ use campanile_core::primitives::time::Timestamp;
 use campanile_core::query::health::{self, Condition, HealthContext, Reason};
 use campanile_core::query::hold;
 use campanile_core::recurrence::occurrences::{Occurrences, ParseCache, SearchBudget};
+use campanile_core::recurrence::spec::Exclusion;
 use campanile_core::state::MachineState;
 
 use super::Service;
-use crate::history::pending;
+use crate::history::{NamespaceFilter, pending};
 use crate::reports::health::detail;
 use crate::reports::upcoming::hold_at;
 use campanile_api::lint;
@@ -230,7 +231,20 @@ impl Service {
     }
 
     /// Previews specs with the current calendars. Slow.
-    pub fn preview(&self, machine: &Machine, query: &PreviewParams) -> Result<Preview, Problem> {
+    pub fn preview(
+        &self,
+        machine: &Machine,
+        user: &NamespaceFilter,
+        query: &PreviewParams,
+    ) -> Result<Preview, Problem> {
+        // The scheduled times would show the dates of a calendar.
+        let mut calendars = query.exclude.iter().filter_map(Exclusion::calendar);
+        if let Some(name) = calendars.find(|name| !user.sees_calendar(machine, name)) {
+            return Err(Problem::new(
+                Code::Forbidden,
+                format!("the calendar {name} belongs to another namespace"),
+            ));
+        }
         let now = self.now();
         // Use a separate cache, so that previews do not evict the patterns of real schedules.
         let mut cache = ParseCache::default();

@@ -172,7 +172,7 @@ impl Service {
         let (mut unadmitted, mut others) = (BTreeSet::new(), Vec::new());
         for (name, definition) in schedules {
             for target in definition.targets() {
-                let is_restricted = definition.has_limited_author.0 && target.command().is_some();
+                let is_restricted = definition.has_limited_author.0;
                 match target
                     .queue()
                     .filter(|queue| is_restricted && !admits(&machine, queue, name.namespace()))

@@ -235,12 +235,12 @@ fn flags_override_the_environment_and_the_environment_overrides_the_file() {
 
 #[test]
 fn the_dev_option_needs_no_configuration_file() {
-    let args = ServeArgs { dev: true, ..ServeArgs::default() };
+    let data = tempfile::tempdir().unwrap();
+    let args = ServeArgs { dev: true, data_dir: Some(data.path().into()), ..ServeArgs::default() };
     let config = load_from(Vec::new(), &args).unwrap().config;
-    assert_eq!(config.data_dir, PathBuf::from("campanile-data"));
     assert_eq!(config.api.listen.to_string(), "127.0.0.1:7700");
     assert_eq!(config.cluster.peers, std::slice::from_ref(&config.peer.advertise));
-    assert!(config.api.token.is_none() && config.peer.listen.is_none());
+    assert!(config.api.token.is_some() && config.peer.listen.is_none());
     assert_eq!(config.egress, EgressRules::allow_private(), "receivers on the same machine are allowed");
 }
 
@@ -253,7 +253,8 @@ fn a_development_node_logs_only_warnings_unless_a_level_or_json_is_chosen() {
     ] {
         let environment =
             variable.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
-        let args = ServeArgs { dev: true, ..ServeArgs::default() };
+        let data = tempfile::tempdir().unwrap();
+        let args = ServeArgs { dev: true, data_dir: Some(data.path().into()), ..ServeArgs::default() };
         assert_eq!(load_from(environment, &args).unwrap().config.log.level, level, "{variable:?}");
     }
 }

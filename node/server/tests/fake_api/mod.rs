@@ -156,6 +156,7 @@ impl Api {
         let app = Arc::new(AppState {
             service: Arc::new(Service::new(node.clone(), log.records(), now, options, parts)),
             authenticator,
+            trusts_owner: false,
             sign_in: None,
             metrics: Arc::new(|format| async move { Ok(format!("{format:?}\n")) }.boxed()),
             not_ready: Arc::new(|_| Vec::new()),

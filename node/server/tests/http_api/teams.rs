@@ -460,3 +460,50 @@ async fn a_team_opens_and_repairs_only_its_part_of_one_incident() {
     assert_eq!(discarded["discarded"], own.len());
     assert_eq!(get("read@z", "dead_letters".into()).await.body["items"].as_array().unwrap().len(), 2);
 }
+
+#[tokio::test]
+async fn a_team_sees_the_calendars_and_silences_of_others_only_if_they_apply_to_it() {
+    let api = Api::with_authenticator(authenticator());
+    let silence = json!({"labels": {"team": "payroll"}, "until": "2026-12-02T00:00:00Z"});
+    let preview = json!({"specs": [{"every": "1d"}], "exclude": [{"calendar": "payroll.layoffs"}]});
+    for (request, body) in [
+        ("PUT /v1/schedules/payroll/run", minutely()),
+        ("PUT /v1/schedules/shop/run", minutely()),
+        ("PUT /v1/calendars/payroll.layoffs", json!({"dates": ["2027-01-01"]})),
+        ("PUT /v1/calendars/holidays", json!({"dates": ["2027-01-01"]})),
+        ("PUT /v1/silences/move", silence),
+    ] {
+        assert_eq!(send(&api, "admin", request, &body).await.status, 201, "{request}");
+    }
+    let read = async |path: &str| send(&api, "read@shop", &format!("GET {path}"), &Value::Null).await;
+    assert_eq!(names(&read("/v1/calendars").await), ["holidays"]);
+    assert_eq!(read("/v1/calendars/payroll.layoffs").await.status, 404);
+    assert_eq!(send(&api, "read@shop", "POST /v1/preview", &preview).await.status, 403);
+    assert_eq!(names(&read("/v1/silences").await), [""; 0]);
+
+    let subject = minutely_with(&json!({"labels": {"team": "payroll"}, "exclude": preview["exclude"]}));
+    assert_eq!(send(&api, "admin", "PUT /v1/schedules/shop/run", &subject).await.status, 200);
+    assert_eq!(names(&read("/v1/calendars").await), ["holidays", "payroll.layoffs"]);
+    assert_eq!(send(&api, "read@shop", "POST /v1/preview", &preview).await.status, 200);
+    assert_eq!(names(&read("/v1/silences").await), ["move"]);
+}
+
+#[tokio::test]
+async fn whatever_a_team_puts_into_a_shared_queue_needs_admission() {
+    let api = Api::with_authenticator(authenticator());
+    let job = json!({"specs": [], "target": {"queue": {"name": "batch"}}, "payload": {}});
+    let webhook = json!({"specs": [], "target": {"webhook": {"url": "https://a.example", "queue": "batch"}}});
+    let created = send(&api, "write@shop", "PUT /v1/schedules/shop/job", &job).await;
+    assert!(created.text.contains("not_admitted"), "{}", created.text);
+    api.log.pass(Span::from_secs(1));
+    send(&api, "write@shop", "POST /v1/schedules/shop/job/trigger", &json!({})).await;
+    let lease =
+        async || send(&api, "admin", "POST /v1/queues/batch/lease", &json!({"worker": "w"})).await.text;
+    assert!(!lease().await.contains("shop/job"));
+    let refused = send(&api, "write@shop", "PUT /v1/schedules/shop/hook", &webhook).await;
+    assert!(refused.status == 422 && refused.text.contains("does not admit"), "{}", refused.text);
+
+    send(&api, "admin", "PUT /v1/queues/batch", &json!({"namespaces": ["shop"]})).await;
+    assert!(lease().await.contains("shop/job"));
+    assert_eq!(send(&api, "write@shop", "PUT /v1/schedules/shop/hook", &webhook).await.status, 201);
+}

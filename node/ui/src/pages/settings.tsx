@@ -65,7 +65,7 @@ function General() {
               ["Expires", expires && <Ago at={expires} />],
               [
                 "Access",
-                principal === "anonymous" && "This node requires no token, so everyone on its machine has full access.",
+                principal === "anonymous" && "You have started this node, so you need no token.",
               ],
             ]}
           />

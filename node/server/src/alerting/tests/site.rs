@@ -625,7 +625,13 @@ impl Site {
 }
 
 fn notifier(clock: Clock, inbox: Arc<Mutex<Inbox>>) -> Arc<Notifier> {
-    let mut config = load_from(Vec::new(), &ServeArgs { dev: true, ..ServeArgs::default() }).unwrap().config;
+    let data = tempfile::tempdir().unwrap();
+    let mut config = load_from(
+        Vec::new(),
+        &ServeArgs { dev: true, data_dir: Some(data.path().into()), ..ServeArgs::default() },
+    )
+    .unwrap()
+    .config;
     let webhook = Some("http://chat.example".into());
     config.notify = vec![NotifyRule { webhook, pagerduty: Some("key".into()), ..NotifyRule::default() }];
     let receive: PostJson = Arc::new(move |url, body, _| {
