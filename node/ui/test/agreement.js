@@ -108,7 +108,9 @@ class World {
     return waitFor(`the runs until ${iso(this.now)}`, async () => {
       const { items } = await this.cluster.get("/v1/schedules");
       const free = items.filter((schedule) => !this.isFrozen(schedule)).map(({ status }) => status);
-      if (free.some(({ queued, waiting, running }) => queued + waiting + running > 0)) return false;
+      // A pause holds the runs that have waited for the end of a freeze.
+      const due = ({ state, queued, waiting }) => (state === "paused" ? 0 : queued + waiting);
+      if (free.some((status) => due(status) + status.running > 0)) return false;
       const next = free.filter(({ state }) => state === "active").map(({ next }) => Date.parse(next[0]));
       return next.every((at) => at > this.now) && next;
     });
@@ -188,6 +190,8 @@ async function checkTimes(world, job, missed) {
     const isDisturbed = isHeld(at) || isIn(world.outage, at);
     // The end of a freeze decides the times that it holds.
     if (outcomes === 0 && isDisturbed && world.isFrozen(job)) continue;
+    const isWaiting = firings.some((it) => it.state === "waiting" && Date.parse(it.scheduled_at) === at);
+    if (outcomes === 0 && isWaiting && isDisturbed && world.isPaused(job, world.now + 1)) continue;
     assert.equal(outcomes, 1, `${what} has ${regular.length} runs, and is in ${JSON.stringify(lists)}`);
     if (!isDisturbed) assert.ok(regular[0]?.start_delay_ms < MINUTE, `${what} has not started in time`);
     if (job.backfills.some((backfill) => isIn(backfill, at))) assert.equal(startsAt(at).length, 1, `runs of ${what}`);

@@ -157,5 +157,5 @@ async fn a_credential_that_the_previous_release_has_stored_in_an_error_is_masked
     check(&["/v1/dead_letters", "/v1/schedules/a/job"]).await;
     // The ledger knows the earlier definition.
     assert_eq!(api.put("/v1/schedules/a/job", &job("another")).await.status, 200);
-    check(&["/v1/firings", "/v1/ledger", "/v1/ledger?namespace=a"]).await;
+    check(&["/v1/firings", "/v1/ledger", "/v1/ledger?schedule=a/job"]).await;
 }
