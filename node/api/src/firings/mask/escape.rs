@@ -64,6 +64,11 @@ pub(super) const fn is_start(byte: u8) -> bool {
     matches!(byte, b'\\' | b'%')
 }
 
+/// Returns each offset where an escape can begin.
+pub(super) fn starts(text: &[u8]) -> impl Iterator<Item = usize> {
+    memchr::memchr2_iter(b'\\', b'%', text)
+}
+
 /// Replaces all escapes of a text by their meaning. Returns `None` if the result is no text.
 pub(super) fn unescape(text: &str) -> Option<String> {
     let (mut rest, mut plain) = (text.as_bytes(), Vec::new());

@@ -1,5 +1,7 @@
 //! The parts of secret values, and the search for them.
 
+use std::ops::Range;
+
 use super::escape::{self, Escape, NoEscape, unescape};
 use crate::targets::credential::url_passwords;
 
@@ -7,7 +9,7 @@ use crate::targets::credential::url_passwords;
 pub(super) const MIN_PART: usize = 4;
 /// The minimum length of any other piece of a value that is hidden, in bytes.
 const RUN: usize = 8;
-/// The words of the filter for each part, and at most. Few offsets then pass it by chance.
+/// The words of a filter for each part, and at most. Few offsets then pass it by chance.
 const FILTER_WORDS: (usize, usize) = (16, 1 << 14);
 
 /// Whole characters of a value, followed by at least one zero. A value has no zeros.
@@ -17,8 +19,12 @@ type Part = [u8; RUN + 4];
 #[derive(Clone, Default)]
 pub(super) struct Parts {
     sorted: Vec<Part>,
-    /// Has a bit for the hash of the first 1 to 4 bytes of each part. Its length is a power of two.
-    filter: Vec<u64>,
+    /// The first 1 to 4 bytes of each part.
+    starts: Filter,
+    /// The 4 bytes at each of the first `stride` offsets of each part.
+    samples: Filter,
+    /// The search reads 4 bytes at this distance, which is so short that no part fits between two samples.
+    stride: usize,
 }
 
 /// What a text begins with.
@@ -44,12 +50,14 @@ impl Parts {
         }
         sorted.sort_unstable();
         sorted.dedup();
-        let mut filter = vec![0; (sorted.len() * FILTER_WORDS.0).next_power_of_two().min(FILTER_WORDS.1)];
-        for start in sorted.iter().flat_map(|part| (1..=MIN_PART).map(|length| number(&part[..length]))) {
-            let (word, bit) = filter_bit(start, filter.len());
-            filter[word] |= bit;
+        let lengths = sorted.iter().map(|part| part.iter().take_while(|byte| **byte != 0).count());
+        let stride = lengths.fold(RUN, usize::min) - (MIN_PART - 1);
+        let (mut starts, mut samples) = (Filter::new(sorted.len()), Filter::new(sorted.len()));
+        for part in &sorted {
+            (1..=MIN_PART).for_each(|length| starts.insert(number(&part[..length])));
+            part.windows(MIN_PART).take(stride).for_each(|sample| samples.insert(number(sample)));
         }
-        Self { sorted, filter }
+        Self { sorted, starts, samples, stride }
     }
 
     pub(super) const fn is_empty(&self) -> bool {
@@ -61,17 +69,29 @@ impl Parts {
         if self.is_empty() {
             return;
         }
-        let mut last = 0;
-        for (at, byte) in text.iter().enumerate() {
-            last = append(last, *byte);
-            if self.may_begin(last) {
-                visit(at.saturating_sub(MIN_PART - 1));
+        let mut at = 0;
+        while let Some(sample) = text.get(at..).and_then(<[u8]>::first_chunk) {
+            if self.samples.may_have(u32::from_be_bytes(*sample)) {
+                self.visit_starts(text, at.saturating_sub(self.stride - 1)..at + 1, visit);
             }
-            if escape::is_start(*byte) {
-                self.around_escape(text, at, visit);
-            }
+            at += self.stride;
         }
-        (text.len().saturating_sub(MIN_PART - 1)..text.len()).for_each(visit);
+        // An escape or the end of the text can come before a part has had its sample.
+        let unsampled = self.stride + MIN_PART - 2;
+        for at in escape::starts(text) {
+            self.visit_starts(text, at.saturating_sub(unsampled)..at + 1, visit);
+            self.around_escape(text, at, visit);
+        }
+        self.visit_starts(text, text.len().saturating_sub(unsampled)..text.len(), visit);
+    }
+
+    /// Visits those of some offsets where a part can begin without an escape among its first bytes.
+    #[inline(never)]
+    fn visit_starts(&self, text: &[u8], offsets: Range<usize>, visit: &mut dyn FnMut(usize)) {
+        let may_begin = |at: &usize| {
+            text[*at..].first_chunk().is_none_or(|it| self.starts.may_have(u32::from_be_bytes(*it)))
+        };
+        offsets.filter(may_begin).for_each(visit);
     }
 
     /// Visits the offsets where a part can begin that has an escape at `at` among its first bytes.
@@ -93,7 +113,7 @@ impl Parts {
         }
         let mut known = u64::from(known);
         for start in (first..at + 1).rev() {
-            if self.may_begin((known >> (8 * count.saturating_sub(MIN_PART))) as u32) {
+            if self.starts.may_have((known >> (8 * count.saturating_sub(MIN_PART))) as u32) {
                 visit(start);
             }
             known |= u64::from(text[start.saturating_sub(1)]) << (8 * count);
@@ -115,12 +135,32 @@ impl Parts {
         follow(&self.sorted, 0, (text, 0), &mut found);
         found
     }
+}
 
-    /// Returns false if no part begins with the bytes of this [`number`].
+/// A Bloom filter of [numbers](number), with one hash. Its length is a power of two.
+#[derive(Clone, Default)]
+struct Filter(Vec<u64>);
+
+impl Filter {
+    fn new(parts: usize) -> Self {
+        Self(vec![0; (parts * FILTER_WORDS.0).next_power_of_two().min(FILTER_WORDS.1)])
+    }
+
+    fn insert(&mut self, number: u32) {
+        let (word, bit) = self.position(number);
+        self.0[word] |= bit;
+    }
+
     #[inline]
-    fn may_begin(&self, start: u32) -> bool {
-        let (word, bit) = filter_bit(start, self.filter.len());
-        self.filter[word] & bit != 0
+    fn may_have(&self, number: u32) -> bool {
+        let (word, bit) = self.position(number);
+        self.0[word] & bit != 0
+    }
+
+    #[inline]
+    fn position(&self, number: u32) -> (usize, u64) {
+        let hash = u64::from(number).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
+        ((hash >> 6) as usize & (self.0.len() - 1), 1 << (hash & 63))
     }
 }
 
@@ -189,11 +229,4 @@ fn number(bytes: &[u8]) -> u32 {
 #[inline]
 fn append(number: u32, byte: u8) -> u32 {
     number << 8 | u32::from(byte)
-}
-
-/// Returns the word and the bit for a number, in a filter of this length.
-#[inline]
-fn filter_bit(number: u32, length: usize) -> (usize, u64) {
-    let hash = u64::from(number).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
-    ((hash >> 6) as usize & (length - 1), 1 << (hash & 63))
 }

@@ -69,6 +69,23 @@ proptest! {
     }
 
     #[test]
+    fn the_search_visits_each_offset_where_a_part_begins(
+        value in r"[ab%\\25]{4,14}",
+        before in r"[ab%\\25]{0,20}",
+        escaped in 0..14_usize,
+        end in 0..60_usize,
+    ) {
+        let escape = |(at, char): (usize, char)| if at == escaped { format!("%{:02x}", char as u8) } else { char.into() };
+        let text = format!("{before}{value}{before}{}", value.chars().enumerate().map(escape).collect::<String>());
+        let (parts, text) = (Parts::new([&*value]), &text.as_bytes()[..end.min(text.len())]);
+        let mut visited = Vec::new();
+        parts.for_each_candidate(text, &mut |start| visited.push(start));
+        for start in (0..text.len()).filter(|start| parts.at_start_of(&text[*start..]).length > 0) {
+            prop_assert!(visited.contains(&start), "{}", start);
+        }
+    }
+
+    #[test]
     fn a_stream_shows_the_same_as_the_whole_output(
         value in r"[ab%\\25u ]{4,14}",
         output in r"[ab%\\25u0 \x00]{0,60}",
