@@ -135,7 +135,17 @@ impl Invariant for BadWorker {
             };
             if next.is_some_and(is_early) {
                 found.add(self.name(), || {
-                    format!("{firing:?} went to the bad worker again after attempt {number}")
+                    let granted = next.map_or(seen, |next| next.started.0);
+                    let is_near = |call: &&Call| {
+                        call.sent_at <= granted && call.ended.as_ref().is_none_or(|(ended, _)| ended + 1_000 > seen)
+                    };
+                    let is_of_healthy = |call: &&Call| {
+                        call.path.ends_with(HEALTHY) || call.body.as_ref().is_some_and(|body| body["worker"] == HEALTHY)
+                    };
+                    let calls = history.calls.iter().filter(is_near).filter(is_of_healthy);
+                    let calls: Vec<_> =
+                        calls.map(|it| (it.node, it.path.rsplit('/').next(), it.sent_at, it.ended.as_ref().map(|it| it.0))).collect();
+                    format!("{firing:?} went to the bad worker again after attempt {number}, at {granted}; the healthy one: {calls:?}")
                 });
             }
         }

@@ -67,7 +67,13 @@ impl Invariant for ProblemsAreReported {
             if step.after.schedule(*uid).is_some_and(|schedule| health::evaluate(context, schedule).is_none())
             {
                 found.add(self.name(), || {
-                    format!("{} {why}, and is healthy at entry {}", job.name, step.index)
+                    let firings = step.after.live_firings_of(*uid).take(3);
+                    let firings: Vec<_> =
+                        firings.map(|it| (it.id, &it.phase, it.is_on_hold.0, it.excluded_until())).collect();
+                    format!(
+                        "{} {why}, and is healthy at entry {} ({now:?}), with {firings:?}",
+                        job.name, step.index
+                    )
                 });
             }
             let windows = [MaintenanceKind::Freeze, MaintenanceKind::Silence];

@@ -90,6 +90,8 @@ struct Wait {
     before: u64,
     /// The longest stall or change of the leader, in milliseconds. The ledger records only some of those as an outage.
     stall: u64,
+    /// For how many milliseconds an earlier run was ahead of it, running or not, and whether one still was at the end.
+    in_line: (u64, bool),
     /// What has held it last.
     last: Vec<Cause>,
 }
@@ -100,6 +102,8 @@ impl Wait {
             Cause::Outage | Cause::Freeze if 3 * self.before >= self.total => true,
             Cause::Outage if 4 * self.stall >= self.total => true,
             Cause::Freeze if self.parts.contains_key(&cause) => true,
+            // Runs "go one at a time, in the order of their scheduled times", so a run also waits for one that has no worker yet.
+            Cause::PreviousRun if self.in_line.1 || 4 * self.in_line.0 >= self.total => true,
             Cause::NoTaker => self.parts.values().all(|part| 10 * part < 9 * self.total),
             _ => {
                 self.last.contains(&cause)
@@ -139,6 +143,11 @@ impl Invariant for TrueExplanations {
         for (id, wait) in &mut self.waiting {
             wait.stall = wait.stall.max(stall.as_millis());
             wait.total += now.since(since).as_millis();
+            let is_ahead =
+                |other: &Firing| other.id < *id && other.payload.is_none() && other.timer.0.is_none();
+            let is_in_line = step.before.live_firings_of(id.uid).any(|other| is_ahead(other));
+            wait.in_line =
+                (wait.in_line.0 + u64::from(is_in_line) * now.since(since).as_millis(), is_in_line);
             wait.last = causes(step.before, *id, since);
             wait.last
                 .iter()
@@ -214,5 +223,17 @@ mod tests {
         let accepted = [Cause::Outage, Cause::Freeze, Cause::PreviousRun, Cause::NoTaker]
             .map(|it| wait.is_explained_by(it));
         assert_eq!(accepted, [false, false, true, false]);
+    }
+
+    #[test]
+    fn the_previous_run_is_not_to_blame_if_it_has_ended_early_in_the_wait() {
+        let wait = |in_line| Wait {
+            total: 10_000,
+            parts: [(Cause::PreviousRun, 100)].into(),
+            in_line,
+            ..Wait::default()
+        };
+        assert!(!wait((2_000, false)).is_explained_by(Cause::PreviousRun));
+        assert!(wait((6_000, false)).is_explained_by(Cause::PreviousRun));
     }
 }

@@ -129,9 +129,11 @@ impl Job {
             Event::Fired { kind: FiringKind::Notification(_), .. } => {}
             Event::Fired { firing, kind, .. } => {
                 self.unfinished.insert(*firing, None);
-                let Definition { policy, concurrency_key, target, .. } = &*self.definition;
+                let Definition { policy, concurrency_key, target, exclude, .. } = &*self.definition;
                 let is_alone = policy.overlap == Overlap::Allow && concurrency_key.is_none();
+                // "A late run no longer begins inside an exclusion, but waits for its end."
                 if kind.has_own_time()
+                    && exclude.is_empty()
                     && is_alone
                     && policy.jitter == Jitter::default()
                     && target.ping().is_none()

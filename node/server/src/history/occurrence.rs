@@ -475,7 +475,7 @@ impl HistoryReader<'_> {
         Ok(found)
     }
 
-    /// Returns the last firing before this one and its end, if earlier firings were running for most of its wait.
+    /// Returns the last firing that ran before this one and its end, if other firings were running for most of its wait.
     fn blocked_by(
         &mut self,
         uid: ScheduleUid,
@@ -487,28 +487,22 @@ impl HistoryReader<'_> {
         if started.since(firing.decided.at.0) < NOTABLE_DELAY {
             return Ok(None);
         }
-        // The rows of its wait are enough, so this also works if retention has dropped the start of a long run.
-        let mut earlier: BTreeMap<FiringId, Vec<CoreRow>> = BTreeMap::new();
-        let window = Window { after: None, before: Some(firing.scheduled_at.0.as_millis()) };
-        self.scan(uid, window, Order::Descending, |reader, entry| {
-            if entry.key.run != index_keys::SKIPS && entry.key.position.index > firing.decided.index {
-                let row = reader.store.row_of(entry)?.filter(|row| row.at <= started);
-                earlier.entry(index_keys::firing_of(entry.key)).or_default().extend(row);
-            }
-            Ok(if earlier.len() == MAX_READ_ROWS {
-                ControlFlow::Break(())
-            } else {
-                ControlFlow::Continue(())
-            })
-        })?;
-        let (decided, is_long_line) = (firing.decided.at.0, earlier.len() == MAX_READ_ROWS);
+        let (at, decided) = (firing.scheduled_at.0.as_millis(), firing.decided.at.0);
+        let before = Window { after: None, before: Some(at) };
+        let earlier = self.rows_in_wait(uid, firing, started, (before, Order::Descending))?;
+        // A run for a later time can go first, because backfills, re-runs and their follow-ups alternate with the others.
+        let after = Window { after: Some(at), before: Some(started.as_millis()) };
+        let mut later = self.rows_in_wait(uid, firing, started, (after, Order::Ascending))?;
+        let is_item = |row: &CoreRow| matches!(&row.event, Event::Fired { timer, payload, .. } if timer.0.is_some() || payload.0.is_some());
+        later.retain(|_, rows| !rows.iter().any(is_item));
+        let is_long_line = earlier.len() == MAX_READ_ROWS;
         let (mut busy, mut last) = (0, None);
-        for (id, rows) in earlier {
+        for (id, rows) in earlier.into_iter().chain(later) {
             if firing.worker.is_some() && self.firing(id)?.is_none_or(|other| other.worker != firing.worker) {
                 continue;
             }
             let mut since = Some(decided);
-            for row in rows.iter().rev() {
+            for row in rows {
                 match row.event {
                     Event::AttemptStarted { .. } => since = Some(row.at),
                     Event::AttemptEnded { attempt, .. } if attempt.0 > 0 => {
@@ -521,6 +515,29 @@ impl HistoryReader<'_> {
         }
         let is_cause = is_long_line || 2 * busy > started.since(decided).as_millis();
         Ok(last.filter(|_| is_cause).map(|(end, id)| (id, end)))
+    }
+
+    /// Returns the rows that the nearest firings of a window have had while `firing` waited, in log order. They are enough to
+    /// tell what has run, also if retention has dropped the start of a long run.
+    fn rows_in_wait(
+        &mut self,
+        uid: ScheduleUid,
+        firing: &Firing,
+        started: Timestamp,
+        (window, order): (Window, Order),
+    ) -> Result<BTreeMap<FiringId, Vec<CoreRow>>, Problem> {
+        let mut found: BTreeMap<FiringId, Vec<CoreRow>> = BTreeMap::new();
+        self.scan(uid, window, order, |reader, entry| {
+            if entry.key.run != index_keys::SKIPS && entry.key.position.index > firing.decided.index {
+                let row = reader.store.row_of(entry)?.filter(|row| row.at <= started);
+                found.entry(index_keys::firing_of(entry.key)).or_default().extend(row);
+            }
+            Ok(if found.len() == MAX_READ_ROWS { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+        })?;
+        if matches!(order, Order::Descending) {
+            found.values_mut().for_each(|rows| rows.reverse());
+        }
+        Ok(found)
     }
 
     /// Returns the next firing that the same entry decided.

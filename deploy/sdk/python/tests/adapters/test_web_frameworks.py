@@ -203,7 +203,8 @@ def test_a_full_pool_is_no_outage_but_a_stopped_database_is(project: Project) ->
     project.lab.start("worker", sys.executable, "manage.py", "campanile", "run")
 
     def trigger() -> str:
-        return f"/v1/firings/{project.client.request('POST', '/v1/schedules/default/hold/trigger', {})['id']}"
+        firing = project.client.request("POST", "/v1/schedules/default/hold/trigger", {"overlap": "allow"})
+        return f"/v1/firings/{firing['id']}"
 
     def wait_until_failed(firing: str) -> None:
         wait_for("the failure", lambda: project.client.request("GET", firing)["state"] == "failed")
