@@ -38,6 +38,17 @@ def main():
         assert not lab.campanile(*drift)
         lab.campanile("queue", "put", "billing.db", "--max-in-flight", "9")
         assert "/max_in_flight: 9 -> 2" in lab.campanile(*drift, check=False)
+
+        # The pipeline also runs from an export, which has objects that were created by hand.
+        lab.campanile("queue", "put", "billing.mail", "--max-in-flight", "1")
+        lab.campanile("schedule", "create", "billing/dun", "--every", "1h", "--command", "true", "--queue", "billing.mail")
+        exported = lab.campanile("schedule", "export", "--token-file", "write.token")
+        (files / "settings.yaml").unlink()
+        (files / "invoice.yaml").write_text(exported)
+        for step in [check, review, apply]:
+            lab.campanile(*step)
+        assert not lab.campanile(*drift)
+        assert "billing/dun" in lab.campanile("schedule", "ls", "--label", "team=billing")
     print("the pipeline works")
 
 

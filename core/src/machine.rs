@@ -67,6 +67,7 @@ mod follow_up;
 #[allow(clippy::wildcard_enum_match_arm, reason = "it has no rules of `apply`")]
 pub mod invariant;
 mod join;
+mod last_success;
 mod late_report;
 mod lease;
 mod lifecycle;
@@ -82,6 +83,7 @@ mod release;
 mod rename;
 mod replay_admission;
 mod replay_lock;
+mod resource;
 mod restore;
 mod retention;
 mod revision;

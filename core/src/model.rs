@@ -19,6 +19,7 @@ pub mod namespace;
 pub mod placement;
 pub mod queue;
 pub mod reply;
+pub mod resource;
 pub mod retry;
 pub mod schedule;
 pub mod secret;

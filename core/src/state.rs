@@ -9,6 +9,7 @@ mod calendars;
 pub mod capacity;
 pub mod dead_letter;
 mod deferred;
+pub(crate) mod deleted;
 pub mod deployment;
 pub mod due;
 mod firings;
@@ -52,6 +53,7 @@ use crate::model::maintenance::{Maintenance, MaintenanceKind, Windows};
 use crate::model::namespace::{Quota, Recipients};
 use crate::model::queue::Queue;
 use crate::model::reply::{Rejection, Reply};
+use crate::model::resource::{ResourceId, SetLabel};
 use crate::model::schedule::Schedule;
 use crate::model::secret::Secret;
 use crate::model::task::{Callers, FormerNames, TaskIndex};
@@ -67,6 +69,7 @@ use crate::recurrence::period::Period;
 use crate::recurrence::spec::Exclusion;
 use capacity::Capacities;
 use dead_letter::DeadLetters;
+use deleted::DeletedSchedules;
 use deployment::{DeploymentId, Deployments};
 use due::DueIndex;
 use intern::Interner;
@@ -112,6 +115,9 @@ pub struct MachineState {
     pub(crate) timers: OrdMap<ScheduleUid, Arc<TimerSet>>,
     pub(crate) deployments: Deployments,
     pub(crate) former_names: FormerNames,
+    pub(crate) deleted: DeletedSchedules,
+    /// The sets that declare each resource. No list is empty, but the resource need not exist.
+    pub(crate) declarations: OrdMap<ResourceId, Vec<SetLabel>>,
     pub(crate) requests: IdempotencyCache,
     pub(crate) backfills: OrdMap<BackfillId, Arc<Backfill>>,
     pub(crate) calendars: Named<CalendarEntry>,
@@ -221,6 +227,8 @@ impl Default for MachineState {
             timers: OrdMap::new(),
             deployments: Deployments::default(),
             former_names: FormerNames::default(),
+            deleted: DeletedSchedules::default(),
+            declarations: OrdMap::new(),
             callers: Callers::default(),
             tasks: TaskIndex::default(),
             requests: IdempotencyCache::default(),

@@ -1,6 +1,7 @@
 //! Tests the command line against the real HTTP API of a fake cluster, in one process.
 
 mod check;
+mod commits;
 mod export;
 mod ledger_stream;
 mod logs;
@@ -22,7 +23,10 @@ struct Served {
 
 impl Served {
     async fn start() -> Self {
-        let api = Api::leader();
+        Self::serve(Api::leader()).await
+    }
+
+    async fn serve(api: Api) -> Self {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
         // The server ends with the runtime of the test.

@@ -238,6 +238,12 @@ impl<T: Keyed + Clone> Recent<T> {
         Some(&self.entries[&self.number_of(key)?].0)
     }
 
+    /// The caller must not change the key.
+    pub(crate) fn get_mut(&mut self, key: T::Key) -> Option<&mut T> {
+        let number = self.number_of(key)?;
+        Some(&mut self.entries.get_mut(&number)?.0)
+    }
+
     /// Returns the entry with this key or the next higher one.
     pub(crate) fn first_from(&self, key: T::Key) -> Option<&T> {
         Some(&self.entries[&self.by_key.get_next(&(key, 0))?.1].0)

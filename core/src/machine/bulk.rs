@@ -17,13 +17,14 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::ApplyContext;
 use super::cycle::CycleCheck;
 use super::decide::Decision;
 use super::schedule::{self, DeleteSchedule, PutSchedule};
+use super::{ApplyContext, resource};
 use crate::model::definition::{Definition, ScheduleName};
 use crate::model::idempotency::{Precondition, RequestMeta};
 use crate::model::reply::{Change, Rejection, Reply, WriteResult};
+use crate::model::resource::{ResourceId, ResourceKind};
 use crate::model::schedule::Schedule;
 use crate::primitives::format::{ReplayGate, Since};
 use crate::primitives::id::{LogIndex, MAX_CREATES_PER_ENTRY, Revision, ScheduleUid};
@@ -42,6 +43,8 @@ pub struct BulkApply {
     pub prunes: Vec<DeleteSchedule>,
     /// The present and the new name of each schedule that is renamed first. `puts` must have the new one.
     pub renames: Since<10, Vec<(ScheduleName, ScheduleName)>>,
+    /// The resources to delete.
+    pub pruned_resources: Since<12, Vec<ResourceId>>,
     pub request: RequestMeta,
 }
 
@@ -60,6 +63,8 @@ pub struct ApplyStaged {
     pub set: LogIndex,
     /// Deletes only schedules that have this label. `None` deletes none.
     pub prune_label: Option<(Box<str>, Box<str>)>,
+    /// The resources to delete.
+    pub pruned_resources: Since<12, Vec<ResourceId>>,
     pub request: RequestMeta,
 }
 
@@ -126,6 +131,10 @@ fn apply_parts(
     new_uid: impl Fn(usize) -> ScheduleUid,
 ) -> Result<Vec<WriteResult>, Rejection> {
     let mut written = Vec::with_capacity(command.puts.len() + command.prunes.len());
+    // A limit that goes must not refuse the schedules, whereas a calendar can go only after its last schedule.
+    let (calendars, other_resources): (Vec<_>, Vec<_>) =
+        command.pruned_resources.0.iter().partition(|id| id.kind == ResourceKind::Calendar);
+    other_resources.into_iter().try_for_each(|id| resource::prune(cx, id, &command.request.by))?;
     let renames = &command.renames.0;
     let new_names = rename_all(cx, renames)?;
     let renamed: BTreeSet<&ScheduleName> = renames.iter().map(|(_, to)| to).collect();
@@ -146,6 +155,7 @@ fn apply_parts(
         let change = if reply == Reply::Deleted(true) { Change::Changed } else { Change::Unchanged };
         written.push(WriteResult { uid, revision: Revision(0), updated_index: cx.commit.index, change });
     }
+    calendars.into_iter().try_for_each(|id| resource::prune(cx, id, &command.request.by))?;
     update_references(cx, &new_names, &command.request.by)?;
     let mut cycles = CycleCheck::default();
     for (position, put) in command.puts.iter().enumerate() {
@@ -232,7 +242,13 @@ fn resolve(
     // Only the set has an idempotency key.
     let request = RequestMeta { origin: None, by: command.request.by.clone(), key: None };
     let mut uids = Vec::new();
-    let mut planned = BulkApply { puts: Vec::new(), prunes: Vec::new(), renames: Since::default(), request };
+    let mut planned = BulkApply {
+        puts: Vec::new(),
+        prunes: Vec::new(),
+        renames: Since::default(),
+        pruned_resources: command.pruned_resources.clone(),
+        request,
+    };
     for (index, part) in &set.parts {
         for (position, staged) in part.puts.iter().enumerate() {
             uids.push(ScheduleUid::of(*index, position));

@@ -11,8 +11,9 @@ use strum::{IntoStaticStr, VariantNames};
 
 use super::alerts::{dismiss, incident, notice, problem};
 use super::{
-    ApplyContext, backfill, bulk, calendar, cluster, deployment, lease, maintenance, manual, namespace, ping,
-    queue, rename, replay_lock, restore, retention, schedule, tick, token, workers,
+    ApplyContext, backfill, bulk, calendar, cluster, deployment, last_success, lease, maintenance, manual,
+    namespace, ping, queue, rename, replay_lock, resource, restore, retention, schedule, tick, token,
+    workers,
 };
 use crate::model::event::LedgerDigest;
 use crate::model::reply::Reply;
@@ -33,6 +34,7 @@ pub use super::deployment::ClaimDeployment;
 pub use super::dropped::Skip;
 pub use super::exclusion::OpenPeriod;
 pub use super::follow_up::FireFollowUp;
+pub use super::last_success::SetLastSuccess;
 pub use super::lease::{BeginAttempt, BeginAttempts, ExtendLease, LeaseFromQueue, LeaseOps};
 pub use super::maintenance::{DeleteMaintenance, PutMaintenance};
 pub use super::manual::{CancelFiring, Rerun, Trigger};
@@ -44,6 +46,7 @@ pub use super::queue::{
 };
 pub use super::rename::{RenameSchedule, RenameTask};
 pub use super::replay_lock::UpdateContact;
+pub use super::resource::DeclareResources;
 pub use super::restore::{RecordRestore, ReleaseRestore};
 pub use super::retention::{TruncateLedger, WriteCheckpoint};
 pub use super::schedule::{DeleteSchedule, PauseSchedule, PutSchedule, ResumeSchedule, SetWatermark};
@@ -237,6 +240,10 @@ operations! {
     RenameSchedule(RenameSchedule) by user => rename::schedule;
     /// Records which running attempts are out of contact. It has an effect only in format version 11.
     UpdateContact(UpdateContact) by leader => replay_lock::update_contact;
+    /// Records which calendars, queues, quotas and notification channels a set declares.
+    DeclareResources(DeclareResources) by leader => resource::declare;
+    /// Sets or clears the time up to which a schedule has done its work.
+    SetLastSuccess(SetLastSuccess) by user => last_success::set;
 }
 
 #[cfg(test)]

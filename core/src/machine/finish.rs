@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use super::alerts::notice;
 use super::dropped::{self, Canceller};
-use super::{ApplyContext, lifecycle, release, restore, waiting};
+use super::{ApplyContext, last_success, lifecycle, release, restore, waiting};
 use crate::model::attempt::{AttemptReport, AttemptResult, Holder, MAX_STORED_TEXT, lost_contact, tail};
 use crate::model::definition::{
     Action, AfterCompletion, CatchUp, Deadline, Definition, Delivery, LEASE_WITHIN, Overlap, Policy,
@@ -383,7 +383,7 @@ fn count_result(cx: &mut ApplyContext<'_>, firing: &Firing, state: FiringResult)
     notice::firing_ended(cx, firing.id, worker, state, before);
     if state == FiringResult::Succeeded {
         notice::caught_up(cx, uid, firing.lease().map_or(Span::ZERO, |lease| now.since(lease.started_at)));
-        record_success(cx, firing.id, firing.work());
+        last_success::record(cx, firing.id, firing.work());
     }
     cx.state.count_end(uid, state);
     let outcome = RecentFiring {
@@ -419,14 +419,6 @@ fn count_result(cx: &mut ApplyContext<'_>, firing: &Firing, state: FiringResult)
     }
 }
 
-/// Moves the time up to which a schedule has done its whole work.
-fn record_success(cx: &mut ApplyContext<'_>, id: FiringId, work: Work) {
-    let counts = if cx.has(Gate::ExactSpans) { work.is_whole() } else { !id.run.has_place() };
-    if cx.has(ReplayGate::LastSuccess) && counts {
-        cx.state.update_unindexed(id.uid, |it| it.succeeded_for.0 = it.succeeded_for.0.max(id.scheduled_at));
-    }
-}
-
 /// Replaces the result of a firing, which was counted as a failure. A success ends the failures in a row, unless a
 /// later firing has failed.
 pub(super) fn correct_result(cx: &mut ApplyContext<'_>, lost: &LostFiring, state: FiringResult) {
@@ -448,7 +440,7 @@ pub(super) fn correct_result(cx: &mut ApplyContext<'_>, lost: &LostFiring, state
     notice::firing_ended(cx, lost.id, worker, state, before);
     if state == FiringResult::Succeeded {
         notice::caught_up(cx, uid, Span::ZERO);
-        record_success(cx, lost.id, lost.work());
+        last_success::record(cx, lost.id, lost.work());
     }
     let highest = recovers.then(|| set_failures(cx, uid, worker, 0));
     cx.state.update_unindexed(uid, |schedule| {

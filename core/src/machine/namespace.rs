@@ -10,7 +10,7 @@ use crate::model::event::Event;
 use crate::model::idempotency::{Precondition, RequestMeta};
 use crate::model::namespace::{Limits, Recipients};
 use crate::model::reply::{Change, Rejection, Reply};
-use crate::primitives::format::{Needs, Since};
+use crate::primitives::format::{Gate, Needs, Since};
 
 /// Sets the limits of a namespace. Existing objects above the new limits are kept.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -80,7 +80,9 @@ pub(super) fn set_recipients(cx: &mut ApplyContext<'_>, command: &SetRecipients)
     let new = settings.clone().map(|settings| Recipients { settings, updated_index, updated_by: by.clone() });
     cx.state.set_recipients(namespace.clone(), new);
     let (namespace, is_removed) = (namespace.clone(), settings.is_none());
-    cx.emit(Event::RecipientsSet { namespace, is_removed, by: by.clone(), needs: Needs });
+    let recorded = settings.as_deref().filter(|_| cx.has(Gate::ChannelsInLedger));
+    let destinations = Since(recorded.map(NotifySettings::destinations).unwrap_or_default());
+    cx.emit(Event::RecipientsSet { namespace, is_removed, destinations, by: by.clone(), needs: Needs });
     Ok(Reply::Setting(
         if old_index.is_some() { Change::Changed } else { Change::Created },
         updated_index,

@@ -186,7 +186,7 @@ fn span_start(cx: &ApplyContext<'_>, firing: &Firing) -> Option<Timestamp> {
     // A success on one machine says nothing about the others.
     let schedule = cx.state.schedule(firing.id.uid).filter(|_| !continues && firing.worker.is_none());
     let Some(schedule) = schedule else { return firing.last_success.0 };
-    let present = Some(schedule.succeeded_for.0).filter(|at| *at != Timestamp::EPOCH)?;
+    let present = schedule.succeeded_for()?;
     // If a later run has done the work, the span is empty.
     Some(if is_exact { present.min(firing.id.scheduled_at) } else { present })
 }

@@ -10,8 +10,8 @@ use std::sync::Arc;
 
 use super::command::{
     ChangeTimers, Command, Decision, LeaseOps, Operation, PauseQueue, PauseSchedule, Precondition,
-    PutCalendar, PutMaintenance, PutQueue, PutSchedule, PutSecret, RequestMeta, SetLimits, SetRecipients,
-    SetTimer, TimerChange, When,
+    PutCalendar, PutMaintenance, PutQueue, PutSchedule, PutSecret, RequestMeta, SetLastSuccess, SetLimits,
+    SetRecipients, SetTimer, TimerChange, When,
 };
 use super::{Machine, finish};
 use crate::model::definition::{Definition, ScheduleName};
@@ -61,6 +61,7 @@ pub fn recreate(old: &MachineState, after: LogIndex, now: Timestamp, format: For
         format_level: format,
         due: DueIndex::new(format, Default::default()),
         tokens: tokens.collect(),
+        declarations: old.declarations.clone(),
         // Fair shares depend on the order in which a table is filled. The capacities are doubled so that nothing that
         // the old state had is rejected.
         capacities: Arc::new(Capacities {
@@ -254,6 +255,15 @@ impl Recreated {
         }
         if !self.put(schedule, first.clone(), work.since, at) {
             return;
+        }
+        if self.machine.has(Gate::LastSuccessByName) {
+            let to = schedule.succeeded_for().map(|time| time.min(at));
+            let set =
+                SetLastSuccess { name: schedule.name.clone(), to, request: by("campanile"), needs: Needs };
+            // A schedule without further times can have deleted itself already.
+            if to.is_some() && self.machine.named(&schedule.name).is_some() {
+                self.apply(schedule.name.as_str(), at, Operation::SetLastSuccess(set));
+            }
         }
         timers.into_iter().for_each(|timers| self.set_timers(schedule, timers, at));
         if first != schedule.definition {

@@ -127,6 +127,7 @@ pub(super) fn drop_rows(cx: &mut ApplyContext<'_>, command: &TruncateLedger) -> 
     }
     retention.first_index = before;
     retention.restated.retain(|checkpoint| checkpoint.from >= before);
+    cx.state.deleted.forget_before(before);
     cx.emit(Event::LedgerTruncated { before });
     Reply::Changed(true)
 }

@@ -13,7 +13,7 @@ use super::decide::{self, Decision};
 use super::dropped::{self, Skip};
 use super::lifecycle::{self, stamp, stop};
 use super::waiting::{self, WaitingFirings};
-use super::{ApplyContext, defer, finish, namespace, release, revision, workers};
+use super::{ApplyContext, defer, finish, last_success, namespace, release, revision, workers};
 use crate::model::definition::{Definition, Overlap, ScheduleName};
 use crate::model::event::{Event, SkipReason};
 use crate::model::firing::{FiringResult, Phase};
@@ -259,6 +259,7 @@ fn create(cx: &mut ApplyContext<'_>, command: &PutSchedule, uid: ScheduleUid) ->
     // A schedule that starts paused does not fire past times.
     let since = if command.definition.paused { cx.commit.at } else { command.since.min(cx.commit.at) };
     cx.state.ended.add_namespace(command.name.namespace(), cx.state.capacities.counted_namespaces);
+    let succeeded_for = Since(cx.state.deleted.take(&command.name).unwrap_or(Timestamp::EPOCH));
     cx.state.insert(Schedule {
         uid,
         name: command.name.clone(),
@@ -280,7 +281,7 @@ fn create(cx: &mut ApplyContext<'_>, command: &PutSchedule, uid: ScheduleUid) ->
         last_manual_time: cx.commit.at - Span::from_millis(1),
         consecutive_failures: 0,
         last_success: Timestamp::EPOCH,
-        succeeded_for: Since(Timestamp::EPOCH),
+        succeeded_for,
         outcomes: None,
     });
     notice::expect_success(cx, uid);
@@ -427,6 +428,7 @@ pub(super) fn delete(cx: &mut ApplyContext<'_>, command: &DeleteSchedule) -> Res
     for firing in waiting {
         finish::finish_firing(cx, &firing, None, FiringResult::Cancelled);
     }
+    last_success::keep(cx, schedule.uid);
     lifecycle::remove(cx, schedule.uid, &command.request.by);
     Ok(Reply::Deleted(true))
 }

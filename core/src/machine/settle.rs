@@ -194,7 +194,8 @@ pub(super) fn end_attempt(
         && firing.replaceable_worker().is_some();
     match next_attempt(cx, &firing, end, is_refusal) {
         Ok(at) => {
-            phase::await_retry(cx, id, end, at, firing.next_placement(alternative, is_refusal, at));
+            let placement = firing.next_placement(alternative, is_refusal, at, cx.state.format_level());
+            phase::await_retry(cx, id, end, at, placement);
             emit_attempt_ended(cx, &firing, report, AfterAttempt::Retry { at });
             release::step_aside(cx, &firing);
             if !is_refusal {

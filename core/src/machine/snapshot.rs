@@ -29,6 +29,7 @@ use crate::model::maintenance::{Maintenance, Windows};
 use crate::model::namespace::{Limits, Recipients};
 use crate::model::placement::Placement;
 use crate::model::queue::Queue;
+use crate::model::resource::{ResourceId, SetLabel};
 use crate::model::schedule::Schedule;
 use crate::model::secret::Secret;
 use crate::model::task::{FormerNames, NamesOfTasks};
@@ -40,6 +41,7 @@ use crate::primitives::id::{AttemptNumber, LogIndex, NodeId, Revision, ScheduleU
 use crate::primitives::mutant::{self, Mutant};
 use crate::primitives::time::{Span, Timestamp};
 use crate::recurrence::period::Period;
+use crate::state::deleted::{DeletedSchedules, StoredDeletions};
 use crate::state::deployment::{Applications, Deployments, Generations, Processes};
 use crate::state::due::{DueIndex, Turns};
 use crate::state::join::Join;
@@ -114,6 +116,8 @@ pub struct MachineSnapshot<const KEEPS: bool = true> {
     throttles: Since<10, Throttles>,
     last_ends: Since<10, OrdMap<ScheduleUid, Timestamp>>,
     failover_grace: Since<11, Option<Span>>,
+    deleted: Since<12, StoredDeletions>,
+    declarations: Since<12, OrdMap<ResourceId, Vec<SetLabel>>>,
 }
 
 /// How many entries each table of history has dropped.
@@ -232,6 +236,8 @@ impl MachineSnapshot {
             throttles: Since(state.throttles.clone()),
             last_ends: Since(state.last_ends.clone()),
             failover_grace: Since(state.failover_grace),
+            deleted: Since(state.deleted.snapshot()),
+            declarations: Since(state.declarations.clone()),
             former_names: Since(state.former_names.of_tasks.clone()),
             dropped: Since(Dropped {
                 letters: state.dead_letters.dropped,
@@ -322,6 +328,8 @@ impl MachineSnapshot {
             throttles: self.throttles.0,
             last_ends: self.last_ends.0,
             failover_grace: self.failover_grace.0,
+            deleted: DeletedSchedules::restore(self.deleted.0),
+            declarations: self.declarations.0,
             due: DueIndex::new(self.format_level, self.turns.0),
             roster: Roster::restore(self.roster.0),
             version_4_until: self.version_4_until.0,

@@ -355,11 +355,13 @@ pub enum Event {
     MaintenanceDeleted { window: Arc<Maintenance>, by: Box<str>, needs: Needs<5> },
     /// The limits of a namespace were changed.
     LimitsSet { namespace: Arc<str>, limits: Limits, by: Box<str>, needs: Needs<5> },
-    /// The recipients of a namespace or the cluster were changed. The ledger never contains their addresses.
+    /// The recipients of a namespace or the cluster were changed. The ledger never contains their credentials.
     RecipientsSet {
         /// The namespace. `None` is the cluster.
         namespace: Option<Arc<str>>,
         is_removed: bool,
+        /// Where alerts go now: see [`NotifySettings::destinations`](super::definition::NotifySettings::destinations).
+        destinations: Since<12, Vec<Box<str>>>,
         by: Box<str>,
         needs: Needs<5>,
     },
@@ -386,6 +388,8 @@ pub enum Event {
         by: Box<str>,
         needs: Needs<6>,
     },
+    /// A user set or cleared the last success of a schedule.
+    LastSuccessSet { uid: ScheduleUid, to: Option<Timestamp>, by: Box<str>, needs: Needs<12> },
 }
 
 /// The reason for which a follow-up was dropped.
@@ -502,6 +506,7 @@ impl Event {
             | Self::Errored { uid, .. }
             | Self::Finished { uid }
             | Self::WatermarkSet { uid, .. }
+            | Self::LastSuccessSet { uid, .. }
             | Self::ScheduleCheckpoint { uid, .. }
             | Self::BackfillCreated { uid, .. }
             | Self::TimersChanged { uid, .. }

@@ -19,6 +19,8 @@ use serde::{Deserialize, Serialize};
 use super::attempt::Holder;
 use super::definition::Overlap;
 use super::firing::Firing;
+use super::retry::MIN_RETRY_PERIOD;
+use crate::primitives::format::{FormatVersion, Gate};
 use crate::primitives::mutant::{self, Mutant};
 use crate::primitives::time::{Span, Timestamp};
 
@@ -134,6 +136,7 @@ impl Firing {
         alternative: Alternative,
         is_refusal: bool,
         at: Timestamp,
+        format: FormatVersion,
     ) -> Option<Box<Placement>> {
         let Some(holder) = self.replaceable_worker() else { return self.placement.0.clone() };
         let mut placement = self.placement.0.clone().unwrap_or_default();
@@ -152,7 +155,10 @@ impl Firing {
             return None;
         }
         // A retry on a worker that has failed is better than none, so half of the remaining time is left for it.
-        let is_overtaken_at = self.next_scheduled_at.filter(|_| self.definition.policy.retry.until_next);
+        let mut is_overtaken_at = self.next_scheduled_at.filter(|_| self.definition.policy.retry.until_next);
+        if is_overtaken_at.is_some_and(|next| next <= at) && format.has(Gate::LateRetriesAvoidWorker) {
+            is_overtaken_at = Some(at + MIN_RETRY_PERIOD);
+        }
         let limit = is_overtaken_at.unwrap_or(Timestamp::NEVER).min(self.deadline());
         let has_limit = limit != Timestamp::NEVER && !placement.failed_on.is_empty();
         let wait = if has_limit { Span::from_millis(limit.since(at).as_millis() / 2) } else { AVOID_FOR };

@@ -71,7 +71,7 @@ pub struct Schedule {
     /// The time of the last success, or [`Timestamp::EPOCH`] before the first one. An `Option` would need 8
     /// bytes more.
     pub(crate) last_success: Timestamp,
-    /// The latest scheduled time for which a run has succeeded, or [`Timestamp::EPOCH`]. It only moves forward.
+    /// The latest scheduled time for which a run has succeeded, or [`Timestamp::EPOCH`]. Only a user moves it back.
     pub(crate) succeeded_for: Since<11, Timestamp>,
     /// The recent results, the newest last. Shared, because each tick copies the schedule.
     pub outcomes: Option<Arc<[RecentFiring]>>,
@@ -168,6 +168,11 @@ impl Schedule {
     /// Returns when a firing last succeeded, or `None` if none has.
     pub fn last_success_at(&self) -> Option<Timestamp> {
         Some(self.last_success).filter(|at| *at != Timestamp::EPOCH)
+    }
+
+    /// Returns the scheduled time up to which it has done its work. Its runs get this as their last success.
+    pub fn succeeded_for(&self) -> Option<Timestamp> {
+        Some(self.succeeded_for.0).filter(|at| *at != Timestamp::EPOCH)
     }
 
     /// Returns the recent results, the newest first.

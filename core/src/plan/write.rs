@@ -10,6 +10,7 @@ use crate::machine::command::{
     ResumeSchedule, StageSchedules, Trigger, WaitingFirings,
 };
 use crate::model::definition::{Definition, ScheduleName};
+use crate::model::resource::ResourceId;
 use crate::model::schedule::Schedule;
 use crate::primitives::format::{Gate, Since};
 use crate::primitives::id::{LogIndex, ScheduleUid};
@@ -234,6 +235,7 @@ pub struct BulkWrite {
     pub prunes: Vec<ScheduleName>,
     /// The present names of the schedules in `puts` that are renamed, by their new names.
     pub renamed_from: BTreeMap<ScheduleName, ScheduleName>,
+    pub pruned_resources: Vec<ResourceId>,
     pub request: RequestMeta,
 }
 
@@ -259,7 +261,14 @@ impl Planner {
         let prunes: Vec<DeleteSchedule> =
             wanted.prunes.into_iter().map(|name| self.delete_schedule(state, at, part(name))).collect();
         let renames = Since(wanted.renamed_from.into_iter().map(|(to, from)| (from, to)).collect());
-        Ok(Operation::BulkApply(BulkApply { puts, prunes, renames, request: wanted.request }))
+        let pruned_resources = Since(wanted.pruned_resources);
+        Ok(Operation::BulkApply(BulkApply {
+            puts,
+            prunes,
+            renames,
+            pruned_resources,
+            request: wanted.request,
+        }))
     }
 
     /// Plans a command that stores one part of a set. `set` is the log index of the first part; `None` starts

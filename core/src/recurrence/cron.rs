@@ -46,6 +46,7 @@ use std::sync::Arc;
 use crate::primitives::time::Timestamp;
 use compiled::CompiledCron;
 
+pub use dialect::meaning_in_quartz;
 pub use lint::CronWarning;
 pub(crate) use seconds::{SecondSet, fill_scheduled_times};
 pub use spec::{

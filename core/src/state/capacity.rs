@@ -6,7 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::{MachineState, dead_letter, deployment, join, late_reports, notice, roster, staged_sets};
+use super::{
+    MachineState, dead_letter, deleted, deployment, join, late_reports, notice, roster, staged_sets,
+};
 use crate::collections::fair_share::{Shares, tenant_of};
 use crate::model::maintenance::MaintenanceKind;
 use crate::model::{backfill, definition, idempotency, maintenance, namespace, queue, secret, timer, token};
@@ -48,6 +50,8 @@ pub struct Capacities {
     pub unreported: usize,
     /// Firings whose result a late report replaces.
     pub lost: usize,
+    /// Deleted schedules whose last success is kept.
+    pub deleted_schedules: usize,
     pub permanent_workers: usize,
     /// Workers that get a firing of one scheduled time.
     pub live_workers: usize,
@@ -101,6 +105,7 @@ impl Default for Capacities {
             dead_letters: dead_letter::MAX_DEAD_LETTERS,
             unreported: late_reports::MAX_UNREPORTED,
             lost: late_reports::MAX_LOST,
+            deleted_schedules: deleted::MAX_DELETED,
             permanent_workers: roster::MAX_PERMANENT_WORKERS,
             live_workers: MAX_LIVE_WORKERS,
             worker_selections: MAX_WORKER_SELECTIONS,
@@ -167,6 +172,7 @@ impl Capacities {
             dead_letters: max,
             unreported: max,
             lost: max,
+            deleted_schedules: max,
             permanent_workers: max,
             live_workers: max,
             worker_selections: max,
@@ -225,6 +231,7 @@ impl MachineState {
             dead_letters: self.dead_letters.len(),
             unreported: self.unreported.len(),
             lost: self.lost.len(),
+            deleted_schedules: self.deleted.len(),
             permanent_workers: self.roster.workers().len(),
             live_workers: self.live_workers.values().map(|names| names.len()).max().unwrap_or(0),
             worker_selections: sizes().map(|(selections, _)| selections).max().unwrap_or(0),

@@ -14,6 +14,7 @@ use crate::model::definition::{Action, Definition, ScheduleName};
 use crate::model::firing::{Firing, Followers};
 use crate::model::follow_up::{FollowUp, FollowUpAction, FollowUpId};
 use crate::model::queue::{Queue, QueueSettings};
+use crate::model::resource::{ResourceId, ResourceKind, SetLabel};
 use crate::model::schedule::Schedule;
 use crate::model::token::Token;
 use crate::primitives::format::ReplayGate;
@@ -102,6 +103,37 @@ impl MachineState {
     /// Returns the settings of a queue, or the defaults.
     pub fn queue_settings(&self, name: &str) -> QueueSettings {
         self.queue(name).map(|queue| queue.settings.clone()).unwrap_or_default()
+    }
+
+    /// Returns the calendars, queues, quotas and notification channels that are stored.
+    pub fn resources(&self) -> impl Iterator<Item = ResourceId> {
+        let named = |kind| move |name: &Arc<str>| ResourceId { kind, name: Some(name.clone()) };
+        let calendars = self.calendars.keys().map(named(ResourceKind::Calendar));
+        let queues = self.queues.keys().map(named(ResourceKind::Queue));
+        let quotas = self.quotas.keys().map(named(ResourceKind::Quota));
+        let channels =
+            self.recipients.keys().map(|name| ResourceId { kind: ResourceKind::Notify, name: name.clone() });
+        calendars.chain(queues).chain(quotas).chain(channels)
+    }
+
+    pub fn has_resource(&self, id: &ResourceId) -> bool {
+        let name = id.name.as_deref().unwrap_or_default();
+        match id.kind {
+            ResourceKind::Calendar => self.calendars.contains_key(name),
+            ResourceKind::Queue => self.queues.contains_key(name),
+            ResourceKind::Quota => self.quotas.contains_key(name),
+            ResourceKind::Notify => self.recipients.contains_key(&id.name),
+        }
+    }
+
+    /// Returns the sets that declare a resource.
+    pub fn sets_of(&self, id: &ResourceId) -> &[SetLabel] {
+        self.declarations.get(id).map_or(&[], Vec::as_slice)
+    }
+
+    /// Returns the resources that a set declares, whether they exist or not.
+    pub fn declared_by<'a>(&'a self, set: &'a SetLabel) -> impl Iterator<Item = &'a ResourceId> {
+        self.declarations.iter().filter(|(_, sets)| sets.contains(set)).map(|(id, _)| id)
     }
 
     /// Returns all tokens by name, including expired ones.

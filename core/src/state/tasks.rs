@@ -95,6 +95,7 @@ impl MachineState {
         firings.iter().for_each(|firing| self.due.enter_firing(firing, &self.schedules));
         self.names.set(&before.name, None);
         self.names.set(to, Some(uid));
+        self.deleted.take(to);
         self.callers.remove(uid, &before.name, &before.definition);
         self.callers.insert(uid, to, &before.definition);
         self.former_names.rename(uid, &before.name, to);

@@ -121,6 +121,7 @@ impl Verifier {
             | Event::ActionRecorded { .. }
             | Event::MaintenancePut { .. }
             | Event::MaintenanceDeleted { .. }
+            | Event::LastSuccessSet { .. }
             | Event::LimitsSet { .. }
             | Event::RecipientsSet { .. }
             | Event::RestoreReleased { .. }

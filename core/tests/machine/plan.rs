@@ -140,6 +140,7 @@ fn plans(world: &mut Leader, at: Timestamp) -> Vec<(&'static str, Option<Operati
     let (spec, new) = (cron("*/20 * * * * *", "UTC"), ScheduleName::parse("new").unwrap());
     let edited = definition(spec.clone(), CatchUp::default());
     let set = BulkWrite {
+        pruned_resources: Vec::new(),
         renamed_from: Default::default(),
         puts: vec![(new, edited.clone()), (write_target("job").name, edited.clone())],
         prunes: vec![write_target("other").name],

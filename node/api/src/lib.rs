@@ -31,7 +31,7 @@ pub use firings::{backfill, firing, lease, lease_batch, lease_id, mask, output, 
 mod schedules;
 pub use schedules::{
     advice, apply, calendar, definition, deployment, diff, edit, health, hold, incident, maintenance, notify,
-    parse_definition, preview, resource, schedule, schedule_commands, watermark,
+    parse_definition, preview, resource, schedule, schedule_commands, shortest, watermark,
 };
 
 // The checks and warnings that need the time or a state, for a node and for files without a cluster.

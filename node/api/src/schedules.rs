@@ -17,4 +17,5 @@ pub mod preview;
 pub mod resource;
 pub mod schedule;
 pub mod schedule_commands;
+pub mod shortest;
 pub mod watermark;

@@ -2,6 +2,7 @@
 
 pub(crate) mod args;
 pub(crate) mod files;
+mod json;
 pub(crate) mod manifest;
 pub(crate) mod time_args;
 pub(crate) mod yaml;

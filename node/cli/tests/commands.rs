@@ -472,17 +472,18 @@ fn import_prints_schedules_that_put_accepts_and_can_apply_them() {
         applied.err
     );
     let requests = node.requests();
-    assert_eq!(requests[2].line(), "GET /v1/schedules?namespace=ops&limit=1000");
-    assert_eq!(requests[3].line(), "POST /v1/apply");
-    let (mut expected, applied) = (requests[1].body.clone(), &requests[3].body["schedules"]);
+    assert_eq!(requests[1].line(), "GET /v1/schedules?namespace=ops&limit=1000");
+    assert_eq!(requests[2].line(), "POST /v1/apply");
+    let (put, applied) = (&requests[0].body["schedules"][0], &requests[2].body["schedules"]);
+    let mut expected = put.clone();
     expected["labels"]["campanile.source"] =
         applied[0]["labels"]["campanile.source"].as_str().unwrap().into();
     assert_eq!(*applied, json!([expected]));
-    assert_eq!(requests[1].body["payload"], json!({"command": "/opt/sync.sh a", "stdin": "b\n"}));
+    assert_eq!(put["payload"], json!({"command": "/opt/sync.sh a", "stdin": "b\n"}));
 
     let strict = import(&["--apply", "--strict", "--endpoint", &node.url()]);
     let applies = node.requests().iter().filter(|request| request.method == "POST").count();
-    assert_eq!((strict.exit, applies), (ExitStatus::Failed, 1));
+    assert_eq!((strict.exit, applies), (ExitStatus::Failed, 2));
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 
-use crate::cli_support::{Node, cli, cli_reading, complete, exit_of, json_response, problem};
+use crate::cli_support::{Node, cli, cli_reading, complete, exit_of, json_response};
 use campanile_cli::ExitStatus;
 use serde_json::{Value, json};
 
@@ -113,18 +113,21 @@ fn a_deeply_nested_payload_does_not_break_a_list() {
 
 #[test]
 fn the_output_of_get_is_accepted_by_put() {
-    let node = Node::start(|_| json_response(200, schedule("alpha")));
+    let node = Node::start(|request| match request.path.as_str() {
+        "/v1/apply" => json_response(200, complete("ApplyResponse", json!({"changed": ["shop/alpha"]}))),
+        _ => json_response(200, schedule("alpha")),
+    });
     for format in ["yaml", "json", "jsonl"] {
         let printed = node.cli(&["schedule", "get", "shop/alpha", "-o", format]).out;
         let ran = cli_reading(&["schedule", "put", "-f", "-", "--endpoint", &node.url()], &printed);
-        assert_eq!((ran.exit, ran.out.as_str()), (ExitStatus::Done, "put shop/alpha\n"), "{}", ran.err);
+        assert_eq!((ran.exit, ran.out.as_str()), (ExitStatus::Done, "changed shop/alpha\n"), "{}", ran.err);
         let request = node.requests().pop().unwrap();
-        assert_eq!(request.line(), "PUT /v1/schedules/shop/alpha");
+        assert_eq!(request.line(), "POST /v1/apply");
         let mut definition = schedule("alpha");
-        for added in ["uid", "revision", "created_at", "updated_at", "updated_by", "status"] {
+        for added in ["updated_at", "updated_by", "status"] {
             definition.as_object_mut().unwrap().remove(added);
         }
-        assert_eq!(request.body, definition, "{format}");
+        assert_eq!(request.body["schedules"], json!([definition]), "{format}");
     }
 }
 
@@ -156,41 +159,20 @@ fn manual(name: &str) -> String {
 }
 
 #[test]
-fn a_rejected_document_does_not_stop_the_others() {
-    let node = Node::start(|request| match request.path.as_str() {
-        "/v1/schedules/default/b" => problem(422, "invalid_schedule", "no specs"),
-        _ => json_response(
-            201,
-            complete(
-                "Schedule",
-                json!({"status": {"warnings": [{"code": "x", "pointer": "/specs/0", "message": "look"}]}}),
-            ),
-        ),
-    });
-    let ran = cli_reading(
-        &["schedule", "put", "-f", "-", "--endpoint", &node.url()],
-        &["a", "b", "c"].map(manual).join("---\n"),
-    );
-    assert_eq!((ran.exit, ran.out.as_str()), (ExitStatus::Failed, "created default/a\ncreated default/c\n"));
-    assert!(ran.err.contains("default/b (standard input, schedule 2):\nerror: no specs\n"), "{}", ran.err);
-    assert!(ran.err.contains("warning: default/a /specs/0: look"), "{}", ran.err);
-}
-
-#[test]
 fn a_warning_about_many_schedules_is_printed_once() {
     let node = Node::start(|_| {
+        let warning =
+            |number| json!({"code": "x", "pointer": format!("/schedules/{number}"), "message": "look"});
         json_response(
-            201,
-            complete(
-                "Schedule",
-                json!({"status": {"warnings": [{"code": "x", "pointer": "", "message": "look"}]}}),
-            ),
+            200,
+            complete("ApplyResponse", json!({"warnings": Vec::from_iter((0..4).map(warning))})),
         )
     });
     let documents: Vec<String> = (0..4).map(|number| manual(&format!("s{number}"))).collect();
     let args = ["schedule", "put", "-f", "-", "--endpoint", &node.url()];
     let ran = cli_reading(&args, &documents.join("---\n"));
-    assert_eq!((ran.exit, ran.err.as_str()), (ExitStatus::Done, "warning: default/s0 and 3 more: look\n"));
+    let expected = "warning: standard input, schedule 1 (default/s0) and 3 more: look\n";
+    assert_eq!((ran.exit, ran.err.as_str()), (ExitStatus::Done, expected));
 }
 
 #[test]

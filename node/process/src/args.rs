@@ -12,8 +12,8 @@ pub struct ServeArgs {
     /// Configuration file (TOML)
     #[arg(long, value_name = "FILE", env = "CAMPANILE_CONFIG")]
     pub config: Option<PathBuf>,
-    /// Run a single development node, with its data in ./campanile-data, on loopback and without authentication. If
-    /// --listen is not a loopback address, the node creates an admin token and prints a link that signs you in
+    /// Run a single development node, with its data in ./campanile-data, on loopback. It creates an admin token, which your
+    /// own commands on this machine do not need, and prints a link that signs you in
     #[arg(long)]
     pub dev: bool,
     /// With --dev, also run a worker for the queue `default` in this process. Production nodes never run commands:

@@ -216,6 +216,7 @@ fn operations() -> Vec<BuildRoute> {
         routes!(timers: explain),
         routes!(timers: find),
         routes!(schedules: set_watermark),
+        routes!(schedules: set_last_success),
         routes!(schedules: revisions),
         routes!(backfills: create, list),
         routes!(backfills: get, cancel),

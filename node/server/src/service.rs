@@ -13,7 +13,8 @@
 //! A resource without state on the node is a file with methods of [`Service`]. One with state is a type of its own:
 //! [`Leases`], [`Outputs`] and [`LedgerStreams`]. These use the [`Replica`], never the service.
 
-mod apply;
+mod admission;
+pub(crate) mod apply;
 pub(crate) mod audit;
 pub mod backfills;
 mod blocking_queue;
@@ -161,6 +162,7 @@ pub struct Service {
     staged_timers: Semaphore,
     /// Shared by the writes of queues. One that has met a conflict takes it alone, so that it cannot lose every race.
     queue_writes: tokio::sync::RwLock<()>,
+    set_locks: apply::SetLocks,
     pub(crate) workers: Arc<WorkerDirectory>,
     egress: Option<Arc<EgressPolicy>>,
     verify_permit: verify::VerifyPermit,
@@ -216,6 +218,7 @@ impl Service {
             timer_commands: LeaseCommands::start(cluster.clone(), clock),
             staged_timers: Semaphore::new(timers::MAX_STAGED),
             queue_writes: Default::default(),
+            set_locks: apply::SetLocks::default(),
             cluster,
             history,
             planners: Planners::new(options.plan),

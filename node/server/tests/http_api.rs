@@ -47,6 +47,7 @@ mod schedules;
 mod scopes;
 mod secrets;
 mod sessions;
+mod sets;
 mod stated_facts;
 mod static_files;
 mod stream;

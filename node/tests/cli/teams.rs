@@ -92,7 +92,7 @@ fn a_put_drops_limits_and_channels_only_on_request_and_prints_them() {
     said("schedule create a --manual --command x --deadline 1h");
     let file = "name: a\nspecs: []\ntarget: {command: {run: x}}\n";
     let ran = cli_reading(&["schedule", "put", "-f", "-", "--endpoint", &node.url], file);
-    assert!(ran.err.starts_with("default/a: /deadline: \"1h\" removed\n"), "{}", ran.err);
+    assert!(ran.err.ends_with("default/a: /deadline: \"1h\" removed\n"), "{}", ran.err);
 }
 
 #[test]
@@ -199,5 +199,34 @@ fn a_command_that_runs_at_most_once_shows_no_retries() {
         node.run(&["schedule", "create", delivery, "--manual", "--command", "true", "--delivery", delivery]);
         let shown = node.run(&["schedule", "get", delivery]).out;
         assert_eq!([shown.contains("max_attempts"), shown.contains("Retry on")], [is_retried; 2], "{shown}");
+    }
+}
+
+#[test]
+fn the_audit_log_says_what_has_changed_without_credentials() {
+    let node = RealNode::start();
+    let merge = ["schedule", "apply", "-f", "-", "--prune", "-l", "app=x", "--endpoint", &node.url];
+    let job = "{namespace: a, name: one, specs: [], target: {command: {run: x}}}\n";
+    let resources = "kind: notify\nnamespace: a\nwebhook: http://localhost:9/hunter2?key=hunter2\n---\n\
+                     kind: queue\nname: a.db\nmax_in_flight: 2\n---\nkind: quota\nnamespace: a\ntimers: 5\n---\n";
+    cli_reading(&merge, &(resources.to_owned() + job));
+    let reverted = cli_reading(&merge, job);
+    assert_eq!(reverted.out, "pruned queue a.db\npruned quota a\npruned notify a\n", "{}", reverted.err);
+    node.run(&["silence", "put", "quiet", "--namespace", "a", "--from", "2099-01-01", "--for", "1h"]);
+    node.run(&["schedule", "last-success", "a/one", "--set", "2026-01-01T00:00:00Z"]);
+    let shown = node.run(&["schedule", "last-success", "a/one", "-o", "jsonl"]);
+    assert_eq!(shown.out, "{\"at\":\"2026-01-01T00:00:00Z\"}\n", "{}", shown.err);
+    let rows = node.run(&["audit", "ls", "-o", "json"]).out;
+    assert!(rows.contains("webhook localhost") && !rows.contains("hunter2"), "{rows}");
+    let log = node.run(&["audit", "ls"]).out;
+    for words in [
+        "notify put --namespace a (webhook localhost",
+        "queue put a.db --max-in-flight 2",
+        "namespace limit a --timers 5",
+        "queue rm a.db, namespace limit a (none), notify rm --namespace a",
+        "silence put quiet --namespace a --from ",
+        "schedule last-success a/one --set ",
+    ] {
+        assert!(log.contains(words), "{words}: {log}");
     }
 }

@@ -59,12 +59,12 @@ fn a_valid_file_lists_its_times_and_what_is_left_to_a_cluster() {
     assert_eq!(report["next"]["default/a"][0]["scheduled_at"], "2100-01-01T00:00:00Z");
 }
 
-#[test]
-fn the_other_commands_that_read_files_refuse_the_same() {
+#[tokio::test]
+async fn the_other_commands_that_read_files_refuse_the_same() {
     let twice = "{name: a, specs: [], target: {command: {run: x}}}\n---\n".repeat(2);
+    let served = super::Served::start().await;
     for command in [&["agenda"][..], &["schedule", "put"]] {
-        let refused =
-            cli_reading(&[command, &["-f", "-", "--endpoint", "http://127.0.0.1:1"]].concat(), &twice);
+        let refused = served.cli(&[command, &["-f", "-"]].concat(), &twice).await;
         assert!(
             refused.exit == ExitStatus::Failed && refused.err.contains("in the set twice"),
             "{}",

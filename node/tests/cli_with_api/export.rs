@@ -115,6 +115,10 @@ async fn printed_schedules_can_be_put_again_without_changes() {
         );
     }
 
+    let exported = served.cli(&["schedule", "export"], "").await.out;
+    let differs = served.cli(&["schedule", "diff", "-f", "-"], &exported).await;
+    assert_eq!((differs.exit, differs.out.as_str()), (ExitStatus::Done, ""), "{exported}");
+
     let names: Vec<String> =
         before.iter().map(|schedule| format!("a/{}", schedule["name"].as_str().unwrap())).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
@@ -122,10 +126,6 @@ async fn printed_schedules_can_be_put_again_without_changes() {
         for command in [&["schedule", "ls"][..], &[&["schedule", "get"], names.as_slice()].concat()] {
             let printed = served.cli(&[command, &["-o", format]].concat(), "").await;
             assert_eq!(printed.exit, ExitStatus::Done, "{}", printed.err);
-            let put = served.cli(&["schedule", "put", "-f", "-"], &printed.out).await;
-            assert_eq!(put.exit, ExitStatus::Done, "{format} {}: {}\n{}", command[1], put.err, printed.out);
-            assert_eq!(put.out.lines().count(), before.len(), "{format} {}", command[1]);
-            assert_eq!(served.all().await, before, "{format} {}", command[1]);
             let applied = served.cli(&["schedule", "apply", "-f", "-"], &printed.out).await;
             assert_eq!(applied.exit, ExitStatus::Done, "{format} {}: {}", command[1], applied.err);
             let same = format!("{} unchanged\n", before.len());

@@ -66,12 +66,14 @@ async fn a_directory_is_compared_applied_and_pruned() {
     let differs = run(&["diff"]).await;
     assert_eq!(differs.exit, ExitStatus::Failed);
     let lines: Vec<&str> = differs.out.lines().collect();
-    let fields =
-        ["/specs/0/every", "/target/webhook/timeout"].map(|it| format!("    {it}: \"1m\" -> \"1m30s\""));
-    assert_eq!(lines[..4], ["~ a/one changed", &fields[0], &fields[1], "    Every 90 seconds"]);
-    assert_eq!(lines[4], "    scheduled times until 2026-12-01T00:50:00Z: 34 removed, 17 added, 16 kept");
+    // The timeout changes too, but only because it has its default.
+    assert_eq!(
+        lines[..3],
+        ["~ a/one changed", "    /specs/0/every: \"1m\" -> \"1m30s\"", "    Every 90 seconds"]
+    );
+    assert_eq!(lines[3], "    scheduled times until 2026-12-01T00:50:00Z: 34 removed, 17 added, 16 kept");
     assert!(
-        lines[4..].contains(&"- a/two pruned") && lines[4..].contains(&"      … 43 more"),
+        lines[3..].contains(&"- a/two pruned") && lines[3..].contains(&"      … 43 more"),
         "{}",
         differs.out
     );
@@ -106,9 +108,10 @@ async fn a_large_set_is_applied_and_pruned_as_a_whole() {
     let names = served.cli(&["schedule", "ls", "-o", "name"], "").await.out;
     assert_eq!((names.lines().count(), names.contains("a/s349\n")), (700, false));
 
-    let other = served.cli(&prune, &set(0..60).replace("app: x", "app: y")).await;
-    let expected = "error: 60 of 60 schedules do not have the label app=x: a/s0, a/s1, a/s2 and 57 more\n";
-    assert!(other.exit == ExitStatus::Usage && other.err.starts_with(expected), "{}", other.err);
+    let other =
+        served.cli(&[prune.as_slice(), &["--yes"]].concat(), &set(0..60).replace("app: x", "app: z")).await;
+    let expected = "(a/s0) /labels: has the label app=z, but the set is app=x";
+    assert!(other.exit == ExitStatus::Failed && other.err.contains(expected), "{}", other.err);
 }
 
 #[tokio::test]
@@ -182,4 +185,33 @@ async fn a_calendar_can_be_imported_printed_edited_and_deleted() {
     assert_eq!(served.cli(&["calendar", "rm", "holidays"], "").await.out, "deleted holidays\n");
     assert_eq!(served.cli(&["calendar", "get", "holidays"], "").await.exit, ExitStatus::NotFound);
     assert_eq!(served.cli(&["calendar", "get", "a/b"], "").await.exit, ExitStatus::Usage);
+}
+
+#[tokio::test]
+async fn an_outdated_copy_undoes_no_edit_and_a_diff_names_a_pause() {
+    let served = Served::start().await;
+    served.cli(&["schedule", "apply", "-f", "-"], &yaml("one", "1m")).await;
+    let copy = served.cli(&["schedule", "get", "a/one", "-o", "yaml"], "").await.out;
+    let etag = served.api.get("/v1/schedules/a/one").await.header("etag").to_owned();
+    let edited = copy.replace("every: 1m", "every: 2m");
+    let put = ["schedule", "put", "-f", "-", "--if-match", &etag];
+    let first = served.cli(&put, &edited).await;
+    assert_eq!((first.exit, first.out.as_str()), (ExitStatus::Done, "changed a/one\n"), "{}", first.err);
+    assert_eq!(served.cli(&put, &yaml("one", "3m")).await.exit, ExitStatus::Conflict);
+    for command in ["put", "apply"] {
+        let refused = served.cli(&["schedule", command, "-f", "-"], &copy).await;
+        assert!(
+            refused.exit == ExitStatus::Conflict && refused.err.contains("copy of revision 1"),
+            "{}",
+            refused.err
+        );
+        assert_eq!(served.cli(&["schedule", command, "-f", "-"], &edited).await.exit, ExitStatus::Done);
+    }
+    served.cli(&["schedule", "pause", "a/one"], "").await;
+    let compared = served.cli(&["schedule", "diff", "-f", "-"], &edited).await;
+    assert!(
+        compared.exit == ExitStatus::Done && compared.err.contains("(a/one): the schedule stays paused"),
+        "{}",
+        compared.err
+    );
 }

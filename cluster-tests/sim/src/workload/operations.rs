@@ -215,7 +215,11 @@ fn requests(rng: &mut Rng, known: &Known, now: Timestamp) -> Vec<Request> {
         48..52 => post("pause", pause(rng, now)),
         52..57 => post("resume", resume(rng)),
         57 => post("dismiss", json!({})),
-        58..62 => post("watermark", mark(rng, now)),
+        58 => {
+            let at = rng.percent(70).then_some("2020-01-01T00:00:00Z");
+            vec![Request::with("PUT", format!("{path}/last_success"), json!({ "at": at }))]
+        }
+        59..62 => post("watermark", mark(rng, now)),
         62..65 => vec![Request::with("POST", "/v1/backfills".into(), backfill(rng, now))],
         65..67 => vec![Request::bare("DELETE", format!("/v1/backfills/{}", known.backfill(rng)))],
         67..69 => firing(&known.firing(rng), "cancel", json!({})),
@@ -345,6 +349,12 @@ fn apply(rng: &mut Rng, now: Timestamp) -> Request {
     let mut body = json!({ "schedules": schedules, "dry_run": rng.percent(10) });
     if rng.percent(60) {
         body["prune_label"] = json!("set=one");
+        // No other operation changes these, so only the set can prune them.
+        let resources = [
+            json!({ "kind": "calendar", "name": "sets.off", "dates": ["2099-01-01"] }),
+            json!({ "kind": "queue", "name": "sets.spare", "max_in_flight": 1 + rng.below(3) }),
+        ];
+        body["resources"] = resources.into_iter().filter(|_| rng.percent(40)).collect();
     }
     let query = match rng.percent(30) {
         true => format!("?deployment=sets/shop/{}", rng.pick(&names::DEPLOYMENTS)),

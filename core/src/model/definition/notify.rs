@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::target::host_of;
 use crate::primitives::format::{Needs, Since};
 
 /// The maximum number of e-mail addresses in one setting.
@@ -145,6 +146,21 @@ impl NotifySettings {
     /// Returns true if there is no recipient.
     pub fn is_silent(&self) -> bool {
         self.email.is_empty() && self.texts().next().is_none()
+    }
+
+    /// Names each recipient without a credential, as in `email ops@example.com`, `webhook hooks.example.com` or
+    /// `slack secret shop.chat`. The ledger has these texts, so they never change.
+    pub fn destinations(&self) -> Vec<Box<str>> {
+        let addresses = self.email.iter().map(|address| format!("email {address}"));
+        let channels = Channel::ALL.into_iter().filter_map(|channel| {
+            let name = channel.as_str();
+            match (self.secrets.0.get(&channel), self.address(channel)) {
+                (Some(secret), _) => Some(format!("{name} secret {secret}")),
+                (None, Some(_)) if channel == Channel::PagerDuty => Some(name.to_owned()),
+                (None, url) => Some(format!("{name} {}", host_of(url?))),
+            }
+        });
+        addresses.chain(channels).map(Into::into).collect()
     }
 
     /// Returns the URL or key of a channel, unless it is in a secret.

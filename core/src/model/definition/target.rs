@@ -385,10 +385,15 @@ impl Webhook {
         if let Some(secret) = &self.secret_url.0 {
             return secret;
         }
-        let rest = self.url.split_once("://").map_or(&*self.url, |(_, rest)| rest);
-        let authority = rest.split(['/', '?', '#']).next().unwrap_or(rest);
-        authority.rsplit('@').next().unwrap_or(authority)
+        host_of(&self.url)
     }
+}
+
+/// Returns the host and the port of a URL.
+pub(super) fn host_of(url: &str) -> &str {
+    let rest = url.split_once("://").map_or(url, |(_, rest)| rest);
+    let authority = rest.split(['/', '?', '#']).next().unwrap_or(rest);
+    authority.rsplit('@').next().unwrap_or(authority)
 }
 
 impl Action {

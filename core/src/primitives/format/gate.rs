@@ -73,5 +73,13 @@ gates! {
         RestoreKeepsWork,
         /// Each job that a restricted token has put into a queue needs admission, and not only a command.
         QueueAdmission,
+        /// The last success of a deleted schedule is kept for its name.
+        LastSuccessByName,
+        /// A set declares its resources, and prunes them.
+        DeclaredResources,
+        /// The ledger says where the alerts of new notification channels go.
+        ChannelsInLedger,
+        /// The retry of a run that is late avoids the worker on which it has failed, as any other retry does.
+        LateRetriesAvoidWorker,
     }
 }

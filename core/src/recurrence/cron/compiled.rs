@@ -29,8 +29,6 @@ pub(super) struct CompiledCron {
     pub(super) with_seconds: bool,
     /// Steps that do not divide their field.
     pub(super) uneven: Vec<UnevenStep>,
-    /// The pattern that a user of Quartz means, if it is another one.
-    pub(super) in_quartz: Option<String>,
     /// croner's tables: 6 KB, and 25 to 45 µs to build. Built at the first search, so that patterns which are only
     /// checked, counted or described do not pay for them.
     engine: OnceLock<Option<Engine>>,
@@ -55,7 +53,6 @@ impl CompiledCron {
             either_day: written.either_day,
             with_seconds: written.with_seconds,
             uneven: written.uneven,
-            in_quartz: dialect::meaning_in_quartz(&spec.text),
             engine: OnceLock::new(),
             recent: RecentSearches::default(),
             description: OnceLock::new(),

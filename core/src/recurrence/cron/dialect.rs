@@ -1,6 +1,6 @@
 //! Recognizes patterns of other schedulers, and writes them with the same meaning.
 //!
-//! Only hints and warnings use this. A pattern is never read in another dialect than ours.
+//! Only hints use this. A pattern is never read in another dialect than ours.
 
 /// The weekdays of Quartz and EventBridge, which count from 1.
 const WEEKDAYS: [&str; 7] = ["SUN", "MON", "TUE", "WED", "THU", "FRI", "SAT"];
@@ -39,7 +39,7 @@ pub(super) fn hint(text: &str, is_valid: impl Fn(&str) -> bool) -> Option<String
 }
 
 /// Returns what a valid pattern means in Quartz, if it has the `?` of Quartz and a weekday as a number.
-pub(super) fn meaning_in_quartz(text: &str) -> Option<String> {
+pub fn meaning_in_quartz(text: &str) -> Option<String> {
     let words: Vec<&str> = text.split_whitespace().collect();
     let [_, _, _, "?", _, weekdays] = words[..] else { return None };
     let names = weekday_names(weekdays).filter(|names| names != weekdays)?;
@@ -80,7 +80,6 @@ fn weekday_names(field: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use crate::primitives::time::Timestamp;
     use crate::recurrence::cron::{Cron, CronError, CronSpec, DayMatch, DstGap, DstOverlap};
 
     fn parse(text: &str) -> Result<Cron, CronError> {
@@ -106,19 +105,16 @@ mod tests {
     }
 
     #[test]
-    fn weekday_numbers_beside_a_question_mark_are_warned_of() {
+    fn weekday_numbers_beside_a_question_mark_mean_other_days_in_quartz() {
         for (text, names) in [
-            ("0 0 7 ? * 2-6", Some("`0 0 7 ? * MON-FRI`")),
-            ("0 0 18 ? * 6L", Some("`0 0 18 ? * FRIL`")),
-            ("0 0 18 ? * 1,7#2", Some("`0 0 18 ? * SUN,SAT#2`")),
+            ("0 0 7 ? * 2-6", Some("0 0 7 ? * MON-FRI")),
+            ("0 0 18 ? * 6L", Some("0 0 18 ? * FRIL")),
+            ("0 0 18 ? * 1,7#2", Some("0 0 18 ? * SUN,SAT#2")),
             ("0 0 7 ? * MON#2", None),
             ("0 0 7 ? * 0-4", None),
             ("0 0 7 * * 2-6", None),
         ] {
-            let warnings = parse(text).expect(text).warnings(Timestamp::EPOCH);
-            let found = warnings.iter().find(|warning| warning.code == "quartz_weekdays");
-            assert_eq!(found.is_some(), names.is_some(), "{text}");
-            assert!(found.zip(names).is_none_or(|(found, names)| found.message.contains(names)), "{found:?}");
+            assert_eq!(super::meaning_in_quartz(text).as_deref(), names, "{text}");
         }
     }
 }

@@ -18,7 +18,7 @@ const HORIZON: i64 = 366 * DAY;
 /// A warning about a valid pattern that is probably a mistake.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CronWarning {
-    /// The stable code: `both_day_fields`, `quartz_weekdays`, `fixed_offset`, `many_firings`, `uneven_step`, `dst_gap`
+    /// The stable code: `both_day_fields`, `fixed_offset`, `many_firings`, `uneven_step`, `dst_gap`
     /// or `dst_overlap`.
     pub code: &'static str,
     /// The message for the author of the pattern, in lower case, without a full stop.
@@ -36,13 +36,6 @@ pub(super) fn warnings(cron: &CompiledCron, now: Timestamp) -> Vec<CronWarning> 
                 .to_owned(),
         });
     }
-    warnings.extend(cron.in_quartz.as_ref().map(|pattern| CronWarning {
-        code: "quartz_weekdays",
-        message: format!(
-            "weekday 1 is Monday, as in cron and Spring, but Sunday in Quartz; if this pattern is from Quartz, write \
-             `{pattern}`, else use names too"
-        ),
-    }));
     warnings.extend(fixed_offset(&cron.zone));
     warnings.extend(many_firings(cron));
     warnings.extend(uneven_steps(cron));

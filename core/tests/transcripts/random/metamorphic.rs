@@ -146,7 +146,10 @@ fn rename_in_set(runner: &mut Runner, from: &str, to: &str) {
     let Some(definition) = runner.machine.named(&from).map(|it| it.definition.clone()) else { return };
     let (puts, renamed_from) = (vec![(to.clone(), definition)], [(to, from)].into());
     let request = RequestMeta { origin: None, by: "ann".into(), key: None };
-    let (at, set) = (runner.now(), BulkWrite { puts, prunes: Vec::new(), renamed_from, request });
+    let (at, set) = (
+        runner.now(),
+        BulkWrite { pruned_resources: Vec::new(), puts, prunes: Vec::new(), renamed_from, request },
+    );
     let planned = runner.planner.apply(&runner.machine, at, set).unwrap();
     runner.commit(&runner.command(planned));
 }

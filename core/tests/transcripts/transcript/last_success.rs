@@ -1,11 +1,12 @@
 //! Checks the promise to incremental jobs: if each run processes the span from its last success to its scheduled time, no
-//! time is left out.
+//! time is left out. That also holds for a job that is deleted and comes back under its name.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use campanile_core::model::definition::ScheduleName;
 use campanile_core::model::event::{AfterAttempt, Event};
 use campanile_core::model::firing::{FiringId, FiringKind, FiringResult};
-use campanile_core::primitives::id::ScheduleUid;
+use campanile_core::primitives::id::{Revision, ScheduleUid};
 use campanile_core::primitives::time::Timestamp;
 use campanile_testkit::exclusion::Exclusion;
 
@@ -21,6 +22,10 @@ pub struct Spans {
     told: BTreeMap<FiringId, Option<Timestamp>>,
     /// The firings that have ended before format version 12, in which a trigger with a payload counts as a run.
     ended_earlier: BTreeSet<FiringId>,
+    /// The schedule that a user has last deleted under each name, and the log entry of that.
+    deleted: BTreeMap<ScheduleName, (ScheduleUid, u64)>,
+    /// Whether a full table may have forgotten a deleted schedule.
+    was_full: bool,
     timers: BTreeSet<FiringId>,
     notifications: BTreeSet<FiringId>,
 }
@@ -41,8 +46,35 @@ impl Spans {
                 Event::ReportedLate { firing, correction, .. } => {
                     correction.0.iter().for_each(|correction| self.ended(*firing, correction.to, exclusion));
                 }
+                Event::Deleted { uid, by } if entry.has_format_12() && &**by != "campanile" => {
+                    let name = entry.before.schedule(*uid).map(|schedule| schedule.name.clone());
+                    self.deleted.extend(name.map(|name| (name, (*uid, entry.after.applied().0))));
+                    self.was_full |= self.deleted.len() > entry.after.capacities().deleted_schedules;
+                }
+                Event::Defined { uid, name, revision, .. } => self.defined(*uid, name, *revision),
+                Event::LedgerTruncated { before } => self.deleted.retain(|_, (_, index)| *index >= before.0),
+                Event::LastSuccessSet { uid, to, .. } => self.set(*uid, *to),
                 _ => {}
             }
+        }
+    }
+
+    /// A user, or a restore of the definitions, says up to when everything is processed.
+    pub fn set(&mut self, uid: ScheduleUid, to: Option<Timestamp>) {
+        for spans in [&mut self.processed, &mut self.counted] {
+            spans.remove(&uid);
+            spans.extend(to.map(|to| (uid, to)));
+        }
+    }
+
+    /// Lets a new schedule continue the spans of the deleted one with its name.
+    fn defined(&mut self, uid: ScheduleUid, name: &ScheduleName, revision: Revision) {
+        let Some((earlier, _)) = self.deleted.remove(name).filter(|_| revision == Revision(1)) else {
+            return;
+        };
+        self.processed.extend(self.processed.get(&earlier).map(|at| (uid, *at)));
+        if !self.was_full {
+            self.counted.extend(self.counted.get(&earlier).map(|at| (uid, *at)));
         }
     }
 

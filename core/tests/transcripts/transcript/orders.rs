@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use campanile_core::machine::command::{
-    ApplyStaged, BulkApply, CancelFiring, Decision, DeleteCalendar, DeleteSchedule, Operation, PutCalendar,
-    PutSchedule, SetTzdbVersion, Tick,
+    ApplyStaged, BulkApply, CancelFiring, Decision, DeclareResources, DeleteCalendar, DeleteSchedule,
+    Operation, PutCalendar, PutSchedule, SetLastSuccess, SetTzdbVersion, Tick,
 };
 use campanile_core::model::definition::ScheduleName;
-use campanile_core::primitives::format::Since;
+use campanile_core::model::resource::{ResourceId, ResourceKind};
+use campanile_core::primitives::format::{Needs, Since};
 use campanile_core::primitives::id::LogIndex;
 use campanile_core::primitives::time::Timestamp;
 use campanile_core::recurrence::calendar::Calendar;
@@ -24,7 +25,22 @@ pub fn plan(runner: &mut Runner, words: &Words) -> Option<Operation> {
         "apply-staged" => Operation::ApplyStaged(ApplyStaged {
             set: LogIndex(words.number("set").expect("set=")),
             prune_label: words.value("label").map(verbs::label),
+            pruned_resources: Since(resources(words, "prune")),
             request: request(words),
+        }),
+        // `declare SET [add=queue:q,calendar:c] [remove=…]`
+        "declare" => Operation::DeclareResources(DeclareResources {
+            set: verbs::label(words.word(1)),
+            added: resources(words, "add"),
+            removed: resources(words, "remove"),
+            needs: Needs,
+        }),
+        // `last-success NAME [to=…]`
+        "last-success" => Operation::SetLastSuccess(SetLastSuccess {
+            name: words.name(1),
+            to: words.value("to").map(instant),
+            request: request(words),
+            needs: Needs,
         }),
         "calendar" => Operation::PutCalendar(PutCalendar {
             name: words.word(1).into(),
@@ -49,7 +65,7 @@ pub fn plan(runner: &mut Runner, words: &Words) -> Option<Operation> {
 }
 
 /// `set put a every=10s ; put b every=20s ; delete c`: one log entry with these puts and deletes, in this order. With
-/// `formerly=OLD`, a put renames that schedule.
+/// `formerly=OLD`, a put renames that schedule. `prune=queue:q` also deletes that resource.
 fn set(runner: &mut Runner, words: &Words) -> Option<Operation> {
     let (mut puts, mut prunes, mut renames) = (Vec::new(), Vec::new(), Since::<10, Vec<_>>::default());
     for part in words.0[1..].split(|word| word == ";") {
@@ -66,7 +82,18 @@ fn set(runner: &mut Runner, words: &Words) -> Option<Operation> {
         }
     }
     forget_requests(&mut puts, &mut prunes);
-    Some(Operation::BulkApply(BulkApply { puts, prunes, renames, request: request(words) }))
+    let pruned_resources = Since(resources(words, "prune"));
+    Some(Operation::BulkApply(BulkApply { puts, prunes, renames, pruned_resources, request: request(words) }))
+}
+
+/// Reads a list such as `queue:q,calendar:c`.
+fn resources(words: &Words, key: &str) -> Vec<ResourceId> {
+    let read = |text: &str| {
+        let (kind, name) = text.split_once(':').expect("a resource is KIND:NAME");
+        let (_, kind) = ResourceKind::ALL.into_iter().find(|(word, _)| *word == kind).expect("a kind");
+        ResourceId { kind, name: Some(name.into()) }
+    };
+    words.value(key).into_iter().flat_map(|list| list.split(',')).map(read).collect()
 }
 
 /// `stage [set=5] put a every=10s ; delete b`: stores one part of a set. `set` is the index of its first part.

@@ -44,6 +44,11 @@ impl Rules {
         let (mut rules, rows) =
             (Self::default(), Vec::from_iter(rows.iter().flat_map(|(_, rows)| rows.clone())));
         rules.fixed_delays.check(&rows, machine).unwrap();
+        for row in &rows {
+            if let Event::LastSuccessSet { uid, to, .. } = row.event {
+                rules.spans.set(uid, to);
+            }
+        }
         rules
     }
 

@@ -59,6 +59,9 @@ fn event_text(event: &Event) -> String {
         Event::Finished { uid } => format!("finished {uid}"),
         Event::NodeJoined { node, peer_address } => format!("joined {node} {peer_address}"),
         Event::WatermarkSet { uid, to, by } => format!("watermark set {uid} to={} by={by}", shown(*to)),
+        Event::LastSuccessSet { uid, to, by, .. } => {
+            format!("last success of {uid} set to={} by={by}", to.map_or_else(|| "none".to_owned(), shown))
+        }
         Event::CancelRequested { firing } => format!("cancel requested {}", id(*firing)),
         Event::Cancelled { firing, by } => format!("cancelled {} by={by}", id(*firing)),
         Event::BackfillCreated { id, uid, plan, instants, by } => format!(

@@ -48,6 +48,7 @@ pub fn plan(runner: &mut Runner, words: &Words) -> Option<Operation> {
             let (at, set) = (
                 runner.now(),
                 BulkWrite {
+                    pruned_resources: Vec::new(),
                     puts,
                     prunes: Vec::new(),
                     renamed_from: BTreeMap::new(),

@@ -597,12 +597,15 @@ facts! {
         /// The user who made the change.
         by: String = by.to_string(),
     }
-    /// The notification channels of a namespace or the cluster were changed. The ledger does not contain them.
-    RecipientsSet { namespace, is_removed, by } => {
+    /// The notification channels of a namespace or the cluster were changed. The ledger does not contain their credentials.
+    RecipientsSet { namespace, is_removed, destinations, by } => {
         /// The namespace. `null` is the cluster.
         namespace: Option<String> = namespace.as_deref().map(str::to_owned),
         /// True if they were removed.
         removed: bool = *is_removed,
+        /// Where alerts go now, such as `email ops@example.com` or `webhook hooks.example.com`. Left out before data format 12.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        channels: Vec<String> = destinations.0.iter().map(ToString::to_string).collect(),
         /// The user who made the change.
         by: String = by.to_string(),
     }
@@ -632,6 +635,15 @@ facts! {
     RestoreReleased { is_skipped, by } => {
         /// True if the work between the backup and the restore does not run.
         skipped: bool = *is_skipped,
+        /// The user.
+        by: String = by.to_string(),
+    }
+    /// A user set or cleared the last success of a schedule.
+    LastSuccessSet { uid, to, by } => {
+        /// The uid of the schedule.
+        uid: String = uid.to_string(),
+        /// The scheduled time up to which its work counts as done. `null` if it was cleared.
+        to: Option<Rfc3339> = to.map(Rfc3339),
         /// The user.
         by: String = by.to_string(),
     }

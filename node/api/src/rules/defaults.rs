@@ -17,8 +17,7 @@ use serde_json::json;
 
 use super::interval::interval_down_to;
 use super::policy::{DELIVERIES, read_catch_up, read_retry_on, retry_or};
-use crate::wire::object_reader::{Json, ObjectReader, ValidationErrors};
-use crate::wire::payload::JsonBody;
+use crate::wire::object_reader::ObjectReader;
 
 /// The preset that gives a function the policies of a command.
 pub const CRON: &str = "cron";
@@ -75,13 +74,6 @@ pub(crate) fn read_policy(fields: &mut ObjectReader<'_>, specs: &[Spec], target:
         retry_on,
         ..Policy::default()
     }
-}
-
-/// Returns the policies of a definition that sets none.
-pub(crate) fn default_policy(specs: &[Spec], target: &Target) -> Policy {
-    let (empty, errors) = (JsonBody::from_value(json!({})), ValidationErrors::default());
-    let fields = Json::new(&empty, "", &errors).fields();
-    fields.map(|mut it| read_policy(&mut it, specs, Some(target))).unwrap_or_default()
 }
 
 /// Lets a webhook without a timeout take until its next run, within [`TIMEOUT`].

@@ -2,12 +2,16 @@
 //!
 //! `campanile_core` parses patterns, recurrence rules and time zones. Its errors are passed on with their column.
 
+use std::sync::Arc;
+
+use campanile_core::model::definition::Definition;
 use campanile_core::primitives::format::Needs;
 use campanile_core::primitives::time::{Span, Timestamp};
-use campanile_core::recurrence::cron::{Cron, DayMatch, DstGap, DstOverlap};
+use campanile_core::recurrence::cron::{Cron, DayMatch, DstGap, DstOverlap, parse_timestamp};
 use campanile_core::recurrence::rrule::Rule;
 use campanile_core::recurrence::spec::{CronSpec, RRuleSpec, Spec as CoreSpec};
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use utoipa::ToSchema;
 
 use crate::wire::object_reader::{FromJson, Json, ObjectReader};
@@ -64,7 +68,7 @@ pub struct CronFields {
 pub struct EveryFields {
     /// The interval, at least `1s`.
     pub every: DurationText,
-    /// A time from which the interval is counted. The default is the Unix epoch.
+    /// A time from which the interval is counted. The default is `start_at`, or else the Unix epoch.
     #[schema(nullable = false)]
     pub anchor: Option<Rfc3339>,
 }
@@ -108,7 +112,7 @@ impl Spec {
         })
     }
 
-    /// Returns a spec for an interval that is counted from the Unix epoch.
+    /// Returns a spec for an interval without an anchor.
     #[must_use]
     pub const fn every(every: Span) -> Self {
         Self::Every(EveryFields { every: DurationText(every), anchor: None })
@@ -172,7 +176,42 @@ pub(crate) const ONE_OF: &str = "one of {\"cron\": \"30 2 * * *\"}, {\"every\": 
 pub fn read_specs(fields: &mut ObjectReader<'_>) -> Option<Vec<CoreSpec>> {
     const HINT: &str =
         "a list such as [{\"cron\": \"30 2 * * *\"}], or [] for a schedule that runs only when triggered";
-    fields.required("specs", "a schedule needs specs", HINT)
+    let mut specs: Vec<CoreSpec> = fields.required("specs", "a schedule needs specs", HINT)?;
+    // The reader of `start_at` reports a wrong one.
+    let start_at = fields.get("start_at").and_then(Value::as_str).and_then(parse_timestamp);
+    for (spec, given) in specs.iter_mut().zip(fields.list("specs")) {
+        if let (CoreSpec::Every { anchor, .. }, Some(start_at), true) = (spec, start_at, lacks_anchor(given))
+        {
+            *anchor = start_at;
+        }
+    }
+    Some(specs)
+}
+
+fn lacks_anchor(spec: &Value) -> bool {
+    !spec["every"].is_null() && spec["anchor"].is_null()
+}
+
+/// Returns true if an interval of a definition takes its anchor from `start_at`.
+#[must_use]
+pub fn is_anchored_by_start(definition: &Value) -> bool {
+    !definition["start_at"].is_null()
+        && definition["specs"].as_array().into_iter().flatten().any(lacks_anchor)
+}
+
+/// Keeps the times of a stored interval that counts from the Unix epoch, for a definition that
+/// [is anchored by the same start](is_anchored_by_start). Up to 0.5.0, that is what the same file has stored.
+pub fn keep_anchors(stored: &Definition, new: &mut Definition) {
+    let Some(start_at) = new.window.start_at.filter(|start| stored.window.start_at == Some(*start)) else {
+        return;
+    };
+    for spec in Arc::make_mut(&mut new.specs) {
+        let CoreSpec::Every { every, anchor } = *spec else { continue };
+        let unanchored = CoreSpec::Every { every, anchor: Timestamp::EPOCH };
+        if anchor == start_at && stored.specs.contains(&unanchored) && !stored.specs.contains(spec) {
+            *spec = unanchored;
+        }
+    }
 }
 
 impl FromJson for CoreSpec {

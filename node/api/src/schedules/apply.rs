@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use campanile_core::model::definition::{Definition as CoreDefinition, ScheduleName};
+use campanile_core::model::schedule::Schedule;
 use campanile_core::model::task::KEPT_FORMER_NAMES;
 use campanile_core::state::deployment::DeploymentId;
 use campanile_core::state::staged_sets::MAX_SET;
@@ -19,6 +20,7 @@ use super::parse_definition;
 use super::preview::UpcomingRun;
 use super::resource::{MAX_RESOURCES, Resource, ResourceChange};
 use super::schedule::Warning;
+use crate::rules::spec::is_anchored_by_start;
 use crate::wire::object_reader::{Json, ObjectReader, ValidationErrors};
 use crate::wire::payload::{JsonBody, compact, count_values, too_large};
 use crate::wire::problem::{Code, Problem};
@@ -34,16 +36,16 @@ const MAX_FIELDS: usize = 100;
 /// A set of schedules to create or update.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ApplyRequest {
-    /// The schedules, at most 100,000. Each name must be unique. Read-only fields of responses are accepted and
-    /// ignored.
+    /// The schedules, at most 100,000. Each name must be unique. Read-only fields of responses are accepted. A
+    /// schedule with a `revision` is a copy of that revision, and is refused if it would undo a later one.
     pub schedules: Vec<NamedDefinition>,
     /// The calendars, queues, quotas and notification channels that the schedules use, at most 10,000. Each has a `kind`
     /// (`calendar`, `queue`, `quota` or `notify`), its `name` or `namespace`, and the fields of its own `PUT`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schema(value_type = Vec<Object>)]
     pub resources: Vec<Value>,
-    /// Deletes all schedules that have this label and are not in the set. Write `{"key": "value"}` or `"key=value"`.
-    /// Every schedule of the set must have the label too.
+    /// Names the set, as `{"key": "value"}` or `"key=value"`. Its schedules get this label. The schedules that have it are
+    /// deleted if they are not in the set, and so are the resources that only this set has declared.
     #[serde(default)]
     pub prune_label: Option<Value>,
     /// Returns the changes without applying them.
@@ -96,11 +98,14 @@ pub struct ApplyResponse {
     /// The former name of each schedule that was renamed. These are also listed as changed.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub renamed: BTreeMap<String, String>,
-    /// The result for each of the `resources`.
+    /// The changed fields of the first 50 schedules in `changed`. A dry run has them in `diffs`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub fields: BTreeMap<String, Vec<FieldChange>>,
+    /// The result for each of the `resources`, followed by those that were pruned.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub resources: Vec<ResourceChange>,
-    /// In a dry run with `prune_label`: the first 100 stored resources that the set lacks, apart from those of other namespaces.
-    /// They are never deleted.
+    /// In a dry run with `prune_label`: the first 100 stored resources that no set declares, apart from those of other
+    /// namespaces. They are left alone.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unlisted: Vec<String>,
     /// Definitions that are valid, but often a mistake. Each `pointer` starts with the index in the set.
@@ -147,6 +152,10 @@ pub struct ApplyParams {
     pub environment: Option<Box<str>>,
     /// The former names of schedules, with their names in the set.
     pub formerly: BTreeMap<ScheduleName, ScheduleName>,
+    /// The stored versions that schedules of the set are copies of.
+    pub copies: BTreeMap<ScheduleName, StoredVersion>,
+    /// The schedules that are [anchored by their start](crate::spec::is_anchored_by_start).
+    pub anchored_by_start: BTreeSet<ScheduleName>,
     /// Limits what the set changes.
     pub only: Option<PartialApply>,
 }
@@ -156,6 +165,34 @@ impl ApplyParams {
     #[must_use]
     pub fn has_prune_label(&self, definition: &CoreDefinition) -> bool {
         self.prune.as_ref().is_some_and(|(key, value)| definition.about.labels.get(key) == Some(value))
+    }
+}
+
+/// The revision of a schedule that a definition was copied from. A file that people have trimmed can have only its number.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StoredVersion {
+    /// The number of the revision.
+    pub revision: u32,
+    uid: Option<String>,
+    created_at: Option<Timestamp>,
+}
+
+impl StoredVersion {
+    fn read(json: Json<'_>) -> Option<Self> {
+        let mut fields = json.fields()?;
+        Some(Self {
+            revision: fields.read("revision")?,
+            uid: fields.read("uid"),
+            created_at: fields.read("created_at"),
+        })
+    }
+
+    /// Returns true if `current` is another revision of the same schedule. One of another cluster is not.
+    #[must_use]
+    pub fn is_outdated_by(&self, current: &Schedule) -> bool {
+        self.uid.as_ref().is_none_or(|uid| *uid == current.uid.to_string())
+            && self.created_at.is_none_or(|at| at == current.created_at)
+            && self.revision != current.revision.0
     }
 }
 
@@ -256,19 +293,23 @@ fn read_fields(fields: &mut ObjectReader<'_>, items: &[&RawValue], errors: &Vali
     // Reports a value that is not a list.
     fields.list("schedules");
     let (mut names, mut formerly) = (BTreeMap::new(), BTreeMap::new());
+    let (mut copies, mut anchored_by_start) = (BTreeMap::new(), BTreeSet::new());
     let mut schedules = Vec::with_capacity(items.len());
     for (index, item) in items.iter().enumerate() {
         if errors.is_full() {
             break;
         }
         let pointer = format!("/schedules/{index}");
-        let body = match parse_part(item) {
+        let mut body = match parse_part(item) {
             Ok(body) => body,
             Err(problem) => {
                 errors.merge_nested(&pointer, problem);
                 continue;
             }
         };
+        if let Some(label) = &prune {
+            add_label(&mut body.value, label);
+        }
         let json = Json::new(&body, &pointer, errors);
         let Some(name) = read_name(json) else { continue };
         if names.insert(name.clone(), index).is_some() {
@@ -285,6 +326,10 @@ fn read_fields(fields: &mut ObjectReader<'_>, items: &[&RawValue], errors: &Vali
                     );
                 }
             }
+            copies.extend(StoredVersion::read(json).map(|version| (name.clone(), version)));
+            if is_anchored_by_start(json.value()) {
+                anchored_by_start.insert(name.clone());
+            }
             schedules.push((name, Arc::new(definition)));
         }
     }
@@ -296,7 +341,7 @@ fn read_fields(fields: &mut ObjectReader<'_>, items: &[&RawValue], errors: &Vali
             "to reuse the name, apply the rename alone first, and then remove the name from `formerly`",
         );
     }
-    ApplyParams { schedules, prune, dry_run, formerly, ..ApplyParams::default() }
+    ApplyParams { schedules, prune, dry_run, formerly, copies, anchored_by_start, ..ApplyParams::default() }
 }
 
 fn read_former_names(json: Json<'_>, name: &ScheduleName) -> Vec<ScheduleName> {
@@ -355,15 +400,24 @@ fn read_label(json: Json<'_>) -> Option<(Box<str>, Box<str>)> {
     pair.map(|(key, value)| (key.into(), value.into()))
 }
 
-/// Adds an error if a schedule of the set lacks the prune label. A later apply without the schedule would not delete
-/// it.
+/// Gives a schedule the label of its set, so that a later apply without the schedule deletes it.
+fn add_label(schedule: &mut Value, (key, value): &(Box<str>, Box<str>)) {
+    // The reader of the definition reports a value of another type.
+    let Some(fields) = schedule.as_object_mut() else { return };
+    let labels = fields.entry("labels").or_insert(Value::Null);
+    if (labels.is_null() || labels.is_object()) && labels[&**key].is_null() {
+        labels[&**key] = Value::from(&**value);
+    }
+}
+
+/// Adds an error if a schedule of the set has the label of another set.
 fn require_prune_label(definition: &CoreDefinition, prune: Option<&(Box<str>, Box<str>)>, json: Json<'_>) {
     let Some((key, value)) = prune else { return };
-    if definition.about.labels.get(key) != Some(value) {
+    if let Some(other) = definition.about.labels.get(key).filter(|other| *other != value) {
         json.add_error_inside(
             "/labels",
-            format!("does not have the prune label {key}={value}"),
-            format!("add {key:?}: {value:?} to its labels"),
+            format!("has the label {key}={other}, but the set is {key}={value}"),
+            "remove that label, or apply the schedule with its own set",
         );
     }
 }
@@ -419,7 +473,7 @@ mod tests {
             schedule_json(r#""name": "a", "overlap": "skp", "labels": {"app": "x"}"#),
             r#"{"name": "b", "specs": [{"cron": "61 * * * *"}]}"#,
             schedule_json(r#""name": "a b""#),
-            schedule_json(r#""name": "a", "labels": {}"#),
+            schedule_json(r#""name": "a", "labels": {"app": "y"}"#),
         );
         let problem = read_apply(text.as_bytes(), Timestamp::EPOCH).unwrap_err();
         let pointers: Vec<&str> = problem.errors.iter().map(|error| error.pointer.as_str()).collect();

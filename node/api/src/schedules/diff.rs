@@ -1,8 +1,6 @@
 //! The changes that a write would make: fields and scheduled times.
 
-use std::sync::Arc;
-
-use campanile_core::model::definition::Definition as CoreDefinition;
+use campanile_core::model::definition::{Definition as CoreDefinition, ScheduleName};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use utoipa::ToSchema;
@@ -10,8 +8,8 @@ use utoipa::ToSchema;
 use super::definition::ScheduleDefinition;
 use super::preview::UpcomingRun;
 use super::schedule::Warning;
+use super::shortest::shorten;
 use crate::redact::Redact;
-use crate::rules::defaults::default_policy;
 use crate::wire::object_reader::escape;
 use crate::wire::payload::Payload;
 use crate::wire::time::Rfc3339;
@@ -81,8 +79,8 @@ impl Credentials {
     }
 }
 
-/// Returns the fields in which two definitions differ. Without an old one, returns all fields that are not at their
-/// default.
+/// Returns the fields in which the [shortest forms](super::shortest) of two definitions differ, each with its resolved values.
+/// Without an old one, returns all fields of the new one's shortest form.
 #[must_use]
 pub fn fields(
     old: Option<&CoreDefinition>,
@@ -91,6 +89,15 @@ pub fn fields(
 ) -> Vec<FieldChange> {
     let Some(old) = old else { return non_default_fields(new, credentials) };
     let mut changes = changes_of(&to_json_map(old, credentials), &to_json_map(new, credentials));
+    // A single change cannot be the consequence of another.
+    if changes.len() > 1 {
+        let [old, new] = [old, new].map(shortest_form);
+        let is_stated = |change: &FieldChange| old.pointer(&change.pointer) != new.pointer(&change.pointer);
+        // A field that only states its default changes nothing but the defaults of others.
+        if changes.iter().any(is_stated) {
+            changes.retain(is_stated);
+        }
+    }
     // The parsed value loses excess digits and the order of keys, so payloads are also compared as text.
     if old.payload != new.payload && !changes.iter().any(|change| change.pointer.starts_with("/payload")) {
         changes.push(FieldChange {
@@ -120,20 +127,35 @@ pub(crate) fn changes_of(old: &Map<String, Value>, new: &Map<String, Value>) -> 
 
 /// Returns the fields that differ from their defaults.
 fn non_default_fields(new: &CoreDefinition, credentials: Credentials) -> Vec<FieldChange> {
-    let policy = Arc::new(default_policy(&new.specs, &new.target));
-    let usual = to_json_map(
-        &CoreDefinition { policy, ..CoreDefinition::new(Vec::new(), new.target.clone()) },
-        credentials,
-    );
-    let changed = |name: &str, value: &Value| name == "target" || usual.get(name) != Some(value);
-    let fields = to_json_map(new, credentials);
-    let kept = fields.iter().filter(|(name, value)| changed(name, value));
-    kept.map(|(name, value)| FieldChange {
+    let mut shown = Value::Object(to_json_map(new, credentials));
+    let mut short = shortest_form(new);
+    copy_values(&mut shown, &mut short);
+    let change = |(name, value): (&String, &Value)| FieldChange {
         pointer: format!("/{}", escape(name)),
         from: Payload::default(),
         to: if name == "payload" { Payload(new.payload.clone()) } else { raw(value) },
-    })
-    .collect()
+    };
+    short.as_object().into_iter().flatten().map(change).collect()
+}
+
+/// Gives each field of `to` the value that it has in `from`, which can be a hidden one.
+fn copy_values(from: &mut Value, to: &mut Value) {
+    match to {
+        Value::Object(fields) => fields.iter_mut().for_each(|(name, to)| {
+            from.get_mut(name).into_iter().for_each(|from| copy_values(from, to));
+        }),
+        Value::Array(items) => {
+            from.as_array_mut().into_iter().flatten().zip(items).for_each(|(from, to)| copy_values(from, to));
+        }
+        _ => *to = from.take(),
+    }
+}
+
+fn shortest_form(definition: &CoreDefinition) -> Value {
+    let mut json = Value::Object(to_json_map(definition, Credentials::Shown));
+    // Its references have their namespaces, so any name will do.
+    shorten(&mut json, &ScheduleName::new("-", "-").expect("a valid name"));
+    json
 }
 
 fn to_json_map(definition: &CoreDefinition, credentials: Credentials) -> Map<String, Value> {
@@ -172,7 +194,6 @@ fn compare(pointer: &str, from: &Value, to: &Value, changes: &mut Vec<FieldChang
 mod tests {
     #![allow(clippy::unwrap_used)]
 
-    use campanile_core::model::definition::ScheduleName;
     use serde_json::json;
 
     use super::*;

@@ -62,6 +62,13 @@ pub(super) fn read_definition(
 /// Adds an error for `"state": "paused"` without `"paused": true`. Responses have both, so the body is an attempt to
 /// pause the schedule by its status.
 fn check_status(fields: &mut ObjectReader<'_>) {
+    if fields.get("status").is_some_and(|status| !status.is_object()) {
+        fields.add_error(
+            "status",
+            "the status is read-only",
+            "write `paused: true` to pause the schedule, or leave the status out",
+        );
+    }
     let state = fields.get("status").and_then(|status| status.get("state"));
     let is_paused = fields.get("paused").is_some_and(|paused| paused == true);
     if state.is_some_and(|state| state == "paused") && !is_paused {

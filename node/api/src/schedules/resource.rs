@@ -2,7 +2,6 @@
 //!
 //! Each has the fields of its own request, and is read by the same code.
 
-use std::fmt;
 use std::sync::Arc;
 
 use campanile_core::machine::Machine;
@@ -11,6 +10,7 @@ use campanile_core::machine::command::{
 };
 use campanile_core::model::definition::NotifySettings;
 use campanile_core::model::namespace::Limits;
+pub use campanile_core::model::resource::{ResourceId, ResourceKind as Kind};
 use campanile_core::primitives::format::{Needs, Since};
 use campanile_core::primitives::time::Timestamp;
 use campanile_core::recurrence::calendar::Calendar as CoreCalendar;
@@ -31,89 +31,44 @@ use crate::wire::problem::Problem;
 /// The maximum number of resources in a set. Each that changes takes a log entry.
 pub const MAX_RESOURCES: usize = 10_000;
 
-/// The `kind` of a document.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Kind {
-    /// Excluded dates.
-    Calendar,
-    /// The limits of a queue.
-    Queue,
-    /// The limits of a namespace.
-    Quota,
-    /// The notification channels of a namespace, or of the cluster.
-    Notify,
-}
-
-impl Kind {
-    /// All kinds, with their names.
-    pub const ALL: [(&str, Self); 4] = [
-        ("calendar", Self::Calendar),
-        ("queue", Self::Queue),
-        ("quota", Self::Quota),
-        ("notify", Self::Notify),
-    ];
-
-    /// Returns its name in a document.
-    #[must_use]
-    pub const fn as_str(self) -> &'static str {
-        Self::ALL[self as usize].0
-    }
-
-    /// Returns the field that names a resource.
-    #[must_use]
-    pub const fn key(self) -> &'static str {
-        match self {
-            Self::Calendar | Self::Queue => "name",
-            Self::Quota | Self::Notify => "namespace",
-        }
-    }
-
-    /// Returns the fields that a document can set.
-    const fn fields(self) -> &'static [&'static str] {
-        match self {
-            Self::Calendar => &["description", "time_zone", "fallback_zone", "dates", "spans"],
-            Self::Queue => {
-                &["max_in_flight", "max_in_flight_per_key", "rate", "burst", "order", "namespaces"]
-            }
-            Self::Quota => &["schedules", "timers", "firings"],
-            Self::Notify => &[
-                "on",
-                "email",
-                "slack",
-                "pagerduty",
-                "webhook",
-                "webhook_secret_ref",
-                "webhook_secret_headers",
-                "secrets",
-                "after_failures",
-            ],
-        }
-    }
-
-    /// Returns the fields of a response that a document can set, without those that are empty.
-    #[must_use]
-    pub fn settings_of(self, response: &Value) -> Map<String, Value> {
-        let is_empty =
-            |value: &Value| value.is_null() || *value == "" || value.as_array().is_some_and(Vec::is_empty);
-        // Without `on`, a channel gets the default events, and not none.
-        let kept = self.fields().iter().filter(|name| !is_empty(&response[**name]) || **name == "on");
-        kept.filter_map(|name| Some(((*name).to_owned(), response.get(*name)?.clone()))).collect()
+/// Returns the field that names a resource of this kind.
+#[must_use]
+pub const fn name_field(kind: Kind) -> &'static str {
+    match kind {
+        Kind::Calendar | Kind::Queue => "name",
+        Kind::Quota | Kind::Notify => "namespace",
     }
 }
 
-/// Identifies a resource.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub struct ResourceId {
-    /// What it is.
-    pub kind: Kind,
-    /// Its name, or its namespace. `None` stands for the notification channels of the cluster.
-    pub name: Option<Arc<str>>,
+/// Returns the fields that a document can set.
+const fn settable_fields(kind: Kind) -> &'static [&'static str] {
+    match kind {
+        Kind::Calendar => &["description", "time_zone", "fallback_zone", "dates", "spans"],
+        Kind::Queue => &["max_in_flight", "max_in_flight_per_key", "rate", "burst", "order", "namespaces"],
+        Kind::Quota => &["schedules", "timers", "firings"],
+        Kind::Notify => &[
+            "on",
+            "email",
+            "slack",
+            "pagerduty",
+            "webhook",
+            "webhook_secret_ref",
+            "webhook_secret_headers",
+            "secrets",
+            "after_failures",
+            "weekly_report",
+        ],
+    }
 }
 
-impl fmt::Display for ResourceId {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "{} {}", self.kind.as_str(), self.name.as_deref().unwrap_or("(cluster)"))
-    }
+/// Returns the fields of a response that a document of this kind can set, without those that are empty.
+#[must_use]
+pub fn settings_in(kind: Kind, response: &Value) -> Map<String, Value> {
+    let is_empty =
+        |value: &Value| value.is_null() || *value == "" || value.as_array().is_some_and(Vec::is_empty);
+    // Without `on`, a channel gets the default events, and not none.
+    let kept = settable_fields(kind).iter().filter(|name| !is_empty(&response[**name]) || **name == "on");
+    kept.filter_map(|name| Some(((*name).to_owned(), response.get(*name)?.clone()))).collect()
 }
 
 /// What a document sets.
@@ -142,8 +97,8 @@ pub struct Resource {
 pub struct ResourceChange {
     /// Its kind and name, such as `calendar holidays`.
     pub resource: String,
-    /// `created`, `changed` or `unchanged`.
-    #[schema(pattern = "^(created|changed|unchanged)$")]
+    /// `created`, `changed`, `unchanged` or `pruned`.
+    #[schema(pattern = "^(created|changed|unchanged|pruned)$")]
     pub change: String,
     /// The fields that change.
     pub fields: Vec<FieldChange>,
@@ -162,7 +117,7 @@ impl Resource {
         let id = read_id(Json::new(&body, "", &errors));
         let id = errors.finish(id)?;
         if let Value::Object(fields) = &mut body.value {
-            fields.retain(|name, _| name != "kind" && name != id.kind.key());
+            fields.retain(|name, _| name != "kind" && name != name_field(id.kind));
         }
         let mut warnings = Vec::new();
         let settings = match id.kind {
@@ -227,62 +182,66 @@ fn read_id(json: Json<'_>) -> Option<ResourceId> {
     }
     let kind = fields.enum_value("kind", &Kind::ALL)?;
     let name: Option<String> = match kind {
-        Kind::Notify => fields.read(kind.key()),
-        _ => fields.required(kind.key(), "is missing", "such as \"shop\""),
+        Kind::Notify => fields.read(name_field(kind)),
+        _ => fields.required(name_field(kind), "is missing", "such as \"shop\""),
     };
-    let noun = if kind.key() == "name" { kind.as_str() } else { "namespace" };
+    // The request of a queue ignores its pause, because a response has it.
+    if kind == Kind::Queue && fields.get("paused").is_some_and(|paused| *paused != false) {
+        fields.add_error(
+            "paused",
+            "a file cannot pause a queue",
+            "leave it out, and use `campanile queue pause`",
+        );
+    }
+    let noun = if name_field(kind) == "name" { kind.as_str() } else { "namespace" };
     for error in name.iter().filter_map(|name| check_name(noun, name).err()).flat_map(|it| it.errors) {
-        fields.add_error(kind.key(), error.detail, error.hint);
+        fields.add_error(name_field(kind), error.detail, error.hint);
     }
     Some(ResourceId { kind, name: name.map(Arc::from) })
 }
 
-impl ResourceId {
-    /// Returns the resources that a state has.
-    pub fn all(machine: &Machine) -> impl Iterator<Item = Self> {
-        let named = |kind, name: &Arc<str>| Self { kind, name: Some(Arc::clone(name)) };
-        let calendars = machine.calendars_after(None).map(move |(name, _)| named(Kind::Calendar, name));
-        let queues = machine.queues().map(move |(name, _)| named(Kind::Queue, name));
-        let quotas = machine.quotas().keys().map(move |name| named(Kind::Quota, name));
-        let channels =
-            machine.recipients().keys().map(|name| Self { kind: Kind::Notify, name: name.clone() });
-        calendars.chain(queues).chain(quotas).chain(channels)
-    }
+/// Returns the settings of a resource, or `None` if the state has none.
+#[must_use]
+pub fn settings_of(
+    machine: &Machine,
+    id: &ResourceId,
+    credentials: Credentials,
+) -> Option<Map<String, Value>> {
+    let name = id.name.clone().unwrap_or_default();
+    let response = match id.kind {
+        Kind::Calendar => {
+            serde_json::to_value(Calendar::of(&name, machine.calendar(&name)?, 0, CalendarNotes::default()))
+        }
+        Kind::Queue => {
+            machine.queue(&name)?;
+            serde_json::to_value(Queue::of(machine, &name, machine.clock(), |_| false, false))
+        }
+        Kind::Quota => serde_json::to_value(NamespaceLimits::from(&machine.quotas().get(&name)?.limits)),
+        Kind::Notify => {
+            let stored = machine.recipients().get(&id.name)?;
+            serde_json::to_value(credentials.apply_to(Notify::from(&*stored.settings)))
+        }
+    };
+    Some(settings_in(id.kind, &response.expect("a response is JSON")))
+}
 
-    /// Returns its settings, or `None` if the state has none.
+impl ResourceChange {
+    /// Returns how a resource differs between two states.
     #[must_use]
-    pub fn settings(&self, machine: &Machine, credentials: Credentials) -> Option<Map<String, Value>> {
-        let name = self.name.clone().unwrap_or_default();
-        let response = match self.kind {
-            Kind::Calendar => serde_json::to_value(Calendar::of(
-                &name,
-                machine.calendar(&name)?,
-                0,
-                CalendarNotes::default(),
-            )),
-            Kind::Queue => {
-                machine.queue(&name)?;
-                serde_json::to_value(Queue::of(machine, &name, machine.clock(), |_| false, false))
-            }
-            Kind::Quota => serde_json::to_value(NamespaceLimits::from(&machine.quotas().get(&name)?.limits)),
-            Kind::Notify => {
-                let stored = machine.recipients().get(&self.name)?;
-                serde_json::to_value(credentials.apply_to(Notify::from(&*stored.settings)))
-            }
-        };
-        Some(self.kind.settings_of(&response.expect("a response is JSON")))
-    }
-
-    /// Returns how it differs between two states.
-    #[must_use]
-    pub fn change(&self, before: &Machine, after: &Machine, credentials: Credentials) -> ResourceChange {
-        let [old, new] = [before, after].map(|machine| self.settings(machine, credentials));
+    pub fn between(id: &ResourceId, before: &Machine, after: &Machine, credentials: Credentials) -> Self {
+        let [old, new] = [before, after].map(|machine| settings_of(machine, id, credentials));
         let change = match &old {
             _ if old == new => "unchanged",
             None => "created",
             Some(_) => "changed",
         };
         let fields = changes_of(&old.unwrap_or_default(), &new.unwrap_or_default());
-        ResourceChange { resource: self.to_string(), change: change.into(), fields, schedules: Vec::new() }
+        Self { resource: id.to_string(), change: change.into(), fields, schedules: Vec::new() }
+    }
+
+    /// Returns the change that deletes a resource.
+    #[must_use]
+    pub fn pruned(id: &ResourceId) -> Self {
+        Self { resource: id.to_string(), change: "pruned".into(), fields: Vec::new(), schedules: Vec::new() }
     }
 }

@@ -66,6 +66,9 @@ pub struct ScheduleStatus {
     pub recent: Vec<LastFiring>,
     /// When a firing last succeeded.
     pub last_success_at: Option<Rfc3339>,
+    /// The scheduled time up to which it has done its work. Its next run gets this as the last success. Left out if there is none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub succeeded_for: Option<Rfc3339>,
     /// Since when `expect_success_within` is exceeded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub missing_since: Option<Rfc3339>,

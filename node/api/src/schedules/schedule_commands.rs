@@ -1,8 +1,9 @@
-//! The request bodies of pause, resume, trigger and rerun. All fields are optional.
+//! The request bodies of pause, resume, trigger and rerun, whose fields are all optional, and that for the last success.
 
 use campanile_core::machine::command::WaitingFirings;
 use campanile_core::model::definition::Overlap;
 use campanile_core::plan::{FiringOverrides, PauseOptions, ResumeFrom};
+use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::wire::label::check_note;
@@ -99,4 +100,22 @@ impl ResumeRequest {
 #[must_use]
 pub fn overrides(payload: Payload, overlap: Option<Overlap>) -> FiringOverrides {
     FiringOverrides { payload: Some(payload.0).filter(|payload| !payload.is_empty()), overlap, trace: None }
+}
+
+/// The scheduled time up to which a schedule has done its work.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
+pub struct LastSuccess {
+    /// A time in the past. With `null`, the next run is like a first one.
+    #[schema(required)]
+    pub at: Option<Rfc3339>,
+}
+
+impl FromJson for LastSuccess {
+    fn from_json(json: Json<'_>) -> Option<Self> {
+        // An empty body must not make a job process everything again.
+        if json.value().get("at").is_none() {
+            json.add_error_inside("/at", "is missing", "a time in the past, or null to clear it");
+        }
+        json.object(|fields| Some(Self { at: fields.read("at") }))
+    }
 }

@@ -81,7 +81,6 @@ fn check_occurrences(
         return used_up(definition, current).into_iter().collect();
     }
     [
-        unanchored_start(definition, series, now),
         nothing_to_come(series, current, now).filter(|_| !runs_now(definition, current, now)),
         bare.and_then(|bare| all_excluded(bare, series, now)),
         cut_jitter(definition.policy.jitter, series, now),
@@ -226,7 +225,7 @@ fn check_webhook_key(definition: &Definition) -> Option<Warning> {
         return None;
     }
     let message = format!(
-        "without a queue, the requests with the key {key:?} can overlap; give the webhook a queue (--webhook-queue), or set \
+        "without a queue, the requests with the key {key:?} can overlap; give the webhook a queue (--queue), or set \
          `overlap` to `auto`"
     );
     Some(warning("no_effect", "/concurrency_key", message))
@@ -252,20 +251,6 @@ pub fn cut_short(shown: usize) -> Warning {
     let message =
         format!("the search for scheduled times took too long: {shown} are shown, and there may be more");
     warning("cut_short", "", message)
-}
-
-/// Warns if an interval has no anchor, and therefore does not begin at a future `start_at`.
-fn unanchored_start(definition: &Definition, series: &Occurrences, now: Timestamp) -> Option<Warning> {
-    let start = definition.window.start_at.filter(|start| *start > now && !series.contains(*start))?;
-    let is_unanchored =
-        |spec: &Spec| matches!(spec, Spec::Every { anchor, .. } if *anchor == Timestamp::EPOCH);
-    let (index, first) =
-        (definition.specs.iter().position(is_unanchored)?, timestamp_text(series.next(start)?.at));
-    let message = format!(
-        "the first run is at {first} and not at start_at, because an interval counts from the Unix epoch; to begin at start_at, set \
-         `anchor` (--anchor) to the same time"
-    );
-    Some(warning("not_anchored", &format!("/specs/{index}/every"), message))
 }
 
 fn nothing_to_come(series: &Occurrences, current: Option<&Schedule>, now: Timestamp) -> Option<Warning> {

@@ -141,7 +141,11 @@ fn commit(
     now: Timestamp,
 ) -> Result<(), Problem> {
     let (puts, prunes, renamed_from) = (params.schedules.clone(), Vec::new(), BTreeMap::new());
-    let planned = planner.apply(machine, now, BulkWrite { puts, prunes, renamed_from, request: request() });
+    let planned = planner.apply(
+        machine,
+        now,
+        BulkWrite { puts, prunes, renamed_from, pruned_resources: Vec::new(), request: request() },
+    );
     let Ok(Operation::BulkApply(set)) = planned else { return Ok(()) };
     let Err(rejection) = machine.check_set(now, &set) else { return Ok(()) };
     let index = match rejection {

@@ -4,6 +4,7 @@ use campanile_core::model::definition::Definition;
 use campanile_core::model::schedule::Schedule;
 use campanile_core::plan::Planner;
 use campanile_core::primitives::time::Timestamp;
+use campanile_core::recurrence::cron::meaning_in_quartz;
 use campanile_core::recurrence::occurrences::{Occurrences, ParseCache, SpecError, SpecList};
 use campanile_core::recurrence::spec::{Exclusion, Spec};
 use campanile_core::state::MachineState;
@@ -36,6 +37,10 @@ pub fn validate_times(
         // The times were validated when they were added. Times that have passed since then do not make them invalid.
         return Vec::new();
     }
+    let ambiguous = ambiguous_weekdays(current, definition);
+    if !ambiguous.is_empty() {
+        return ambiguous;
+    }
     // A changed definition applies from its commit, so it never runs past times.
     let reaches = |at| {
         at > now || past == PastTimes::Accept || (current.is_none() && planner.reaches(definition, at, now))
@@ -47,6 +52,42 @@ pub fn validate_times(
         Err(bad) => vec![field_error(&bad, &definition.specs, &definition.exclude)],
         Ok(series) => never_fires(state, definition, &series, now).into_iter().collect(),
     }
+}
+
+/// Refuses each new cron expression whose weekday numbers mean other days in Quartz, where its `?` most likely comes from.
+fn ambiguous_weekdays(current: Option<&Schedule>, definition: &Definition) -> Vec<FieldError> {
+    let stored = current.map(|current| cron_expressions(&current.definition)).unwrap_or_default();
+    let new = cron_expressions(definition)
+        .into_iter()
+        .filter(|(_, text)| stored.iter().all(|(_, old)| old != text));
+    let refuse = |(pointer, text): (String, &str)| {
+        let (in_quartz, in_cron) = (meaning_in_quartz(text)?, text.replace('?', "*"));
+        Some(FieldError {
+            pointer,
+            detail: "a weekday number beside `?` is ambiguous: 1 is Sunday in Quartz, but Monday in cron and Spring".into(),
+            hint: format!("write `{in_quartz}` for the days of Quartz, or `{in_cron}` for those of cron"),
+            column: None,
+        })
+    };
+    new.filter_map(refuse).collect()
+}
+
+/// Returns the cron expressions of a definition, each with its JSON pointer.
+fn cron_expressions(definition: &Definition) -> Vec<(String, &str)> {
+    let period = definition.policy.after.0.as_ref().and_then(|after| after.period.as_ref());
+    let specs = definition.specs.iter().enumerate().map(|(index, spec)| (format!("/specs/{index}"), spec));
+    let specs =
+        specs.chain(period.map(|spec| ("/period".to_owned(), spec))).filter_map(
+            |(pointer, spec)| match spec {
+                Spec::Cron(cron) => Some((pointer, cron)),
+                _ => None,
+            },
+        );
+    let excluded = definition.exclude.iter().enumerate().filter_map(|(index, exclusion)| match exclusion {
+        Exclusion::Cron(cron) => Some((format!("/exclude/{index}"), cron)),
+        _ => None,
+    });
+    specs.chain(excluded).map(|(pointer, cron)| (pointer + "/cron", &*cron.text)).collect()
 }
 
 /// Returns true if both definitions have the same specs, exclusions, `start_at` and `end_at`.

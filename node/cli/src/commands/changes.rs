@@ -2,6 +2,8 @@
 //! of a script, so it never shows a value that can be a password.
 
 use campanile_api::credential;
+use campanile_api::diff::FieldChange;
+use campanile_api::payload::Payload;
 use campanile_api::secret::REDACTED;
 use campanile_client::{ApiRequest, Client, Error};
 use serde_json::Value;
@@ -68,6 +70,18 @@ fn print(io: &mut Io<'_>, name: &str, before: &Value, after: &Value, fields: &[&
         .iter()
         .flat_map(|field| describe(&format!("/{field}"), &before[*field], &after[*field]))
         .collect();
+    print_lines(io, name, &lines);
+}
+
+/// Prints the changes that a node has reported.
+pub(super) fn print_field_changes(io: &mut Io<'_>, name: &str, changes: &[FieldChange]) {
+    let value = |json: &Payload| serde_json::from_str::<Value>(&json.0).unwrap_or_default();
+    let lines: Vec<String> =
+        changes.iter().flat_map(|it| describe(&it.pointer, &value(&it.from), &value(&it.to))).collect();
+    print_lines(io, name, &lines);
+}
+
+fn print_lines(io: &mut Io<'_>, name: &str, lines: &[String]) {
     for line in lines.iter().take(MAX_CHANGES) {
         io.message(&escape_control(&format!("{name}: {line}")));
     }

@@ -247,6 +247,7 @@ const EXAMPLES: &[&str] = &[
     "schedule backfill shop/report --from -7d --dry-run",
     "schedule next shop/report --count 3",
     "schedule put -f report.yaml",
+    "schedule last-success shop/report --set 2027-01-01",
     "timer set shop/remind order-777 --in 20m --payload '{\"order\": 777}'",
     "timer ls shop/remind --prefix order-",
     "timer get shop/remind order-777",

@@ -416,7 +416,7 @@ fn describe_line(found: &ImportedSchedule) -> String {
 fn document(file: &str, found: &ImportedSchedule) -> ScheduleManifest {
     let source =
         if found.line == 0 { found.source.clone() } else { format!("{file}, {}", describe_line(found)) };
-    ScheduleManifest { source, name: found.draft.name.clone(), body: found.draft.to_json(), copy_of: None }
+    ScheduleManifest { source, name: found.draft.name.clone(), body: found.draft.to_json() }
 }
 
 /// Prints a problem in the format of compilers, `crontab:12:3: left out: …`, so that editors can jump to it.

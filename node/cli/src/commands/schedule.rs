@@ -6,7 +6,7 @@ mod create;
 mod edit;
 mod export;
 mod flags;
-mod put;
+mod last_success;
 mod remove;
 pub(super) mod schema;
 mod view;
@@ -44,6 +44,7 @@ use apply::ApplyArgs;
 use check::CheckArgs;
 use create::CreateArgs;
 use edit::EditArgs;
+use last_success::LastSuccessArgs;
 use remove::RemoveArgs;
 use view::REVISIONS;
 use watermark::SetWatermarkArgs;
@@ -97,7 +98,7 @@ pub(super) enum ScheduleCommand {
         #[command(flatten)]
         stale: Stale,
     },
-    /// Create or replace schedules from YAML or JSON files, one request per document
+    /// The same as `apply` without --prune
     #[command(hide = true)]
     Put {
         /// File or directory; `-` reads standard input
@@ -128,7 +129,7 @@ pub(super) enum ScheduleCommand {
         #[command(flatten)]
         set: ApplyArgs,
     },
-    /// Print the schedules, calendars, queues, quotas and notification channels as a file for `apply`
+    /// Print the schedules, calendars, queues, quotas and notification channels as a file for `apply`, without the defaults
     Export {
         /// Only what this namespace has, and the calendars and queues that its schedules use
         #[arg(short, long, value_parser = segment)]
@@ -187,6 +188,8 @@ pub(super) enum ScheduleCommand {
     /// Move the watermark (the last scheduled time that was handled) to rerun the past or to skip ahead
     #[command(hide = true)]
     Watermark(SetWatermarkArgs),
+    /// Show, set or clear the last success, from which an incremental job continues
+    LastSuccess(LastSuccessArgs),
     /// List the revisions of a schedule's definition, newest first
     Revisions(RevisionsArgs),
     /// Show the next runs, with local times and daylight saving time (DST) changes
@@ -299,14 +302,13 @@ pub(super) async fn run(mut args: RemoteArgs<ScheduleCommand>, io: &mut Io<'_>) 
         }
         ScheduleCommand::Get { names, as_of, stale } => get(&client, &names, as_of, stale, format, io).await,
         ScheduleCommand::Put { files, if_match, dry_run } => {
-            let mode = if dry_run { put::PutMode::Dry } else { put::PutMode::Real };
-            put::run(&client, &files, if_match, mode, format, io).await
+            let set = ApplyArgs::without_prune(files);
+            apply::apply(&client, set, apply::Mode { dry_run, yes: true, if_match }, format, io).await
         }
         ScheduleCommand::Apply { set, dry_run, yes } => {
-            let mode = apply::Mode { dry_run, yes };
-            apply::apply(&client, &set.files, set.label, mode, format, io).await
+            apply::apply(&client, set, apply::Mode { dry_run, yes, if_match: None }, format, io).await
         }
-        ScheduleCommand::Diff { set } => apply::diff(&client, &set.files, set.label, format, io).await,
+        ScheduleCommand::Diff { set } => apply::diff(&client, set, format, io).await,
         ScheduleCommand::Schema => unreachable!("returned to the caller as a `ServerCommand`"),
         ScheduleCommand::Check(_) => unreachable!("it needs no connection"),
         ScheduleCommand::Export { namespace } => export::run(&client, namespace, format, io).await,
@@ -347,6 +349,7 @@ pub(super) async fn run(mut args: RemoteArgs<ScheduleCommand>, io: &mut Io<'_>) 
         ScheduleCommand::Trigger(args) => trigger(&client, args, format, io).await,
         ScheduleCommand::Backfill(args) => backfill::create(&client, args, format, io).await,
         ScheduleCommand::Watermark(args) => watermark::run(&client, args, format, io).await,
+        ScheduleCommand::LastSuccess(args) => last_success::run(&client, args, format, io).await,
         ScheduleCommand::Revisions(args) => list_revisions(&client, args, format, io).await,
         ScheduleCommand::PingUrl { name } => {
             let ping = act(&client, &name, "ping_url", serde_json::json!({})).await?;

@@ -62,12 +62,14 @@ pub(crate) fn payload(io: &mut Io<'_>, text: &str) -> Result<Value, CliError> {
         }
         None => text.to_owned(),
     };
-    serde_json::from_str(&json).map_err(|error| {
+    let payload = serde_json::from_str(&json).map_err(|error| {
         CliError::usage(
             format!("the payload is not JSON at line {} column {}", error.line(), error.column()),
             "a string needs quotes: --payload '\"text\"'",
         )
-    })
+    })?;
+    super::json::check_keys(&json).map_err(|why| CliError::usage(format!("in the payload, {why}"), ""))?;
+    Ok(payload)
 }
 
 /// Fails unless the user confirms `question`. Without a terminal it fails with `hint`.

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use campanile_api::time::Rfc3339;
 use campanile_core::model::definition::ScheduleName;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use serde_json::Value;
 
 use super::files::{check_text, read_text_file};
+use super::json;
 use super::yaml::{self, YamlError};
 use crate::terminal::error::CliError;
 use crate::terminal::io::Io;
@@ -21,7 +21,11 @@ const MAX_DEPTH: usize = 16;
 /// Number of files after which the progress is drawn again.
 const FILES_PER_STEP: usize = 100;
 
-/// Fields that only responses have. They are removed, so that the output of `schedule get` can be put again.
+/// The fields that say of which revision a file is a copy. With them, the node refuses to undo a later one.
+pub(crate) const VERSION_FIELDS: [&str; 3] = ["uid", "revision", "created_at"];
+/// The start of the fields beside `items` that only hold YAML anchors, as in Docker Compose.
+const ANCHOR_PREFIX: &str = "x-";
+/// Fields that only responses have.
 pub(crate) const RESPONSE_ONLY_FIELDS: [&str; 8] =
     ["uid", "revision", "created_at", "updated_at", "updated_by", "status", "as_of", "exists_now"];
 
@@ -32,25 +36,6 @@ pub(crate) struct ScheduleManifest {
     pub(crate) source: String,
     pub(crate) name: ScheduleName,
     pub(crate) body: Value,
-    /// The stored version that the file is a copy of, if it says so.
-    pub(crate) copy_of: Option<StoredVersion>,
-}
-
-/// Identifies a revision of a schedule. A file that people have trimmed can have only its number.
-#[derive(Clone, Deserialize)]
-pub(crate) struct StoredVersion {
-    pub(crate) revision: u32,
-    uid: Option<String>,
-    created_at: Option<Rfc3339>,
-}
-
-impl StoredVersion {
-    /// Returns true if `current` is another revision of the same schedule. One of another cluster is not.
-    pub(crate) fn is_outdated_by(&self, current: &Self) -> bool {
-        self.uid.as_ref().is_none_or(|uid| current.uid.as_ref() == Some(uid))
-            && self.created_at.is_none_or(|at| current.created_at == Some(at))
-            && self.revision != current.revision
-    }
 }
 
 /// A calendar, a queue, a quota or notification channels from a file. The node's own code reads its fields.
@@ -233,7 +218,9 @@ pub(crate) type ReadDocument = Result<Document, String>;
 /// Reads the documents of a text, or lists of them. `file` names it in messages. A document that cannot be read is the end
 /// of a sentence that says why.
 pub(crate) fn read_documents(file: &str, text: &str) -> Result<Vec<(Position, ReadDocument)>, YamlError> {
-    let values = parse(text)?.into_iter().filter(|value| !value.is_null()).enumerate();
+    let values = parse(text)?;
+    values.iter().try_for_each(check_list)?;
+    let values = values.into_iter().filter(|value| !value.is_null()).enumerate();
     let bodies = values.flat_map(|(number, value)| unfold(value).map(move |(at, body)| ((number, at), body)));
     let read = |(index, (position, body)): (usize, (Position, Value))| {
         let document = match body["kind"].as_str() {
@@ -299,9 +286,31 @@ fn parse(text: &str) -> Result<Vec<Value>, YamlError> {
     if text.trim_start().starts_with(['{', '['])
         && let Ok(values) = serde_json::Deserializer::from_str(text).into_iter::<Value>().collect()
     {
-        return Ok(values);
+        return json::check_keys(text)
+            .map(|()| values)
+            .map_err(|detail| YamlError { location: None, detail });
     }
     yaml::parse_values(text)
+}
+
+/// Refuses fields beside `items`. They look like values for all schedules, and would apply to none.
+fn check_list(value: &Value) -> Result<(), YamlError> {
+    let fields =
+        value.as_object().filter(|_| value["items"].is_array()).into_iter().flat_map(|fields| fields.keys());
+    let is_known = |field: &str| {
+        matches!(field, "items" | "next_page_token" | "$schema") || field.starts_with(ANCHOR_PREFIX)
+    };
+    let unknown: Vec<String> =
+        fields.filter(|field| !is_known(field)).map(|field| format!("{field:?}")).collect();
+    if unknown.is_empty() {
+        return Ok(());
+    }
+    let detail = format!(
+        "fields beside `items` apply to no schedule: {}; write them in each item, and begin a field that only holds a YAML anchor \
+         with `{ANCHOR_PREFIX}`",
+        unknown.join(", ")
+    );
+    Err(YamlError { location: None, detail })
 }
 
 /// Splits a list, or a response with `items`, into its documents, each with its JSON pointer. A JSON Schema has none, because
@@ -334,19 +343,23 @@ fn schedule(origin: String, body: Value) -> Result<ScheduleManifest, String> {
         Some(_) => return Err("has a namespace that is not a string".into()),
     };
     let name = name.map_err(|bad| format!("has a bad name: the {} {}", bad.segment, bad.why))?;
-    // Keep a status with the state `paused`: the node then rejects it and explains how to pause a schedule.
+    // Keep a status that asks for a pause: the node then rejects it and explains how to pause a schedule.
     let is_paused = fields.get("paused").is_some_and(|paused| *paused == true);
-    let requests_pause = fields.get("status").is_some_and(|status| status["state"] == "paused") && !is_paused;
-    // Whoever puts a version of the past means to undo what came after it.
-    let copy_of = StoredVersion::deserialize(&fields).ok().filter(|_| !fields.contains_key("as_of"));
-    for added in RESPONSE_ONLY_FIELDS.into_iter().filter(|added| !(requests_pause && *added == "status")) {
-        fields.remove(added);
+    let requests_pause =
+        fields.get("status").is_some_and(|it| !it.is_object() || it["state"] == "paused" && !is_paused);
+    // Whoever applies a version of the past means to undo what came after it.
+    let is_copy = fields.contains_key("revision") && !fields.contains_key("as_of");
+    for added in RESPONSE_ONLY_FIELDS {
+        let is_needed = is_copy && VERSION_FIELDS.contains(&added) || requests_pause && added == "status";
+        if !is_needed {
+            fields.remove(added);
+        }
     }
     // `null` means the default. Without these fields, a list of 100,000 schedules fits into one request.
     fields.retain(|name, value| !value.is_null() && (name != "kind" || *value != "schedule"));
     fields.insert("namespace".into(), name.namespace().into());
     fields.insert("name".into(), name.name().into());
-    Ok(ScheduleManifest { source: origin, name, body: Value::Object(fields), copy_of })
+    Ok(ScheduleManifest { source: origin, name, body: Value::Object(fields) })
 }
 
 #[cfg(test)]
@@ -432,6 +445,23 @@ mod tests {
     }
 
     #[test]
+    fn no_part_of_a_file_is_dropped() {
+        for (text, why) in [
+            (
+                "namespace: shop\npaused: true\nitems: [{name: a}]",
+                r#"no schedule: \"namespace\", \"paused\""#,
+            ),
+            (r#"{"name": "a", "target": {"command": {"run": "x", "run": "y"}}}"#, "occurs twice"),
+            ("{\"name\": \"a\"}\n{\"name\": \"b\", \"name\": \"c\"}", "line 2"),
+        ] {
+            assert!(names(text).is_err_and(|error| error.contains(why)), "{text}: {:?}", names(text));
+        }
+        let anchors =
+            "x-common: &common {namespace: shop}\nnext_page_token: null\nitems: [{<<: *common, name: a}]";
+        assert_eq!(names(anchors), Ok(vec!["shop/a".to_owned()]));
+    }
+
+    #[test]
     fn yaml_errors_fit_on_one_line() {
         let why = parse("a: b: c\n").expect_err("no YAML");
         assert!(why.starts_with("line 1 column") && !why.contains('\n'), "{why:?}");
@@ -453,10 +483,13 @@ mod tests {
     }
 
     #[test]
-    fn fields_that_only_responses_have_are_removed() {
+    fn fields_that_only_responses_have_are_removed_apart_from_the_version() {
         let response = json!({"name": "a", "uid": "7", "revision": 2, "status": {}, "updated_by": "me", "labels": {"x": "y"}});
         let put = schedule(String::new(), response).expect("a document").body;
-        assert_eq!(put, json!({"namespace": "default", "name": "a", "labels": {"x": "y"}}));
+        assert_eq!(
+            put,
+            json!({"namespace": "default", "name": "a", "uid": "7", "revision": 2, "labels": {"x": "y"}})
+        );
         for (paused, is_left) in [(true, false), (false, true)] {
             let body = json!({"name": "a", "paused": paused, "status": {"state": "paused"}});
             let put = schedule(String::new(), body).expect("a document").body;

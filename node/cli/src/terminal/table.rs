@@ -144,7 +144,7 @@ impl<T: DeserializeOwned> TablePrinter<T> {
             Format::Json => self.json(io, items)?,
             Format::Jsonl => items.iter().try_for_each(|item| writeln!(io.out, "{item}"))?,
             Format::Yaml => items.iter().enumerate().try_for_each(|(index, item)| {
-                // Separate the documents, so that `schedule put` can read the output of `schedule ls`.
+                // Separate the documents, so that `schedule apply` can read the output of `schedule ls`.
                 let rule = if self.printed + index > 0 { "---\n" } else { "" };
                 write!(io.out, "{rule}{}", ordered::yaml(item)?)
             })?,

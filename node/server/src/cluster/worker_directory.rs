@@ -109,7 +109,8 @@ impl WorkerDirectory {
         self.find_within(query, peer::request::TIMEOUT).await
     }
 
-    async fn find_within(&self, query: &WorkerQuery, within: Duration) -> Vec<SeenWorker> {
+    /// Like [`WorkerDirectory::find`], without the nodes that do not respond within this time.
+    pub(crate) async fn find_within(&self, query: &WorkerQuery, within: Duration) -> Vec<SeenWorker> {
         let remote: Vec<SeenWorker> = self.ask_others(&encode_request(query), within).await;
         merged(self.local.find(query).into_iter().chain(remote), query.limit)
     }

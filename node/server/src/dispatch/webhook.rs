@@ -186,11 +186,20 @@ fn build_request(
 ) -> Result<OutgoingRequest, String> {
     let method = Method::from_bytes(webhook.method.as_bytes()).map_err(|error| error.to_string())?;
     let body = body_of(request.firing);
-    let text = webhook.content_type.0.as_ref().and_then(|_| serde_json::from_str::<String>(&body).ok());
-    let body = text.unwrap_or(body);
+    let body = if sends_text(webhook) { serde_json::from_str(&body).unwrap_or(body) } else { body };
     let headers = headers::build(request, webhook, keys, sent_at.as_millis().div_euclid(1_000), &body)?;
     let is_repeatable = request.firing.definition.policy.delivery == Delivery::AtLeastOnce;
     Ok(OutgoingRequest { method, url, headers, body: body.into(), timeout: request.within, is_repeatable })
+}
+
+/// Returns true if a payload that is a JSON string is sent without its quotes. A header that only repeats the default media type
+/// does not ask for that, because the body would then be invalid.
+fn sends_text(webhook: &Webhook) -> bool {
+    let header = webhook.headers.iter().find(|(name, _)| name.eq_ignore_ascii_case("content-type"));
+    let is_json = |value: &str| {
+        value.split(';').next().unwrap_or_default().trim().to_ascii_lowercase().ends_with("json")
+    };
+    webhook.content_type.0.is_some() || header.is_some_and(|(_, value)| !is_json(value))
 }
 
 /// Parses the URL in a secret. The error has no part of it.

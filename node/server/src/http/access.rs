@@ -83,6 +83,7 @@ const RULES: &[(&str, Needs, Area)] = &[
     ("POST /v1/schedules/{namespace}/{name}/dismiss", Needs::Operate, Area::Namespace),
     ("POST /v1/schedules/{namespace}/{name}/trigger", Needs::Operate, Area::Namespace),
     ("POST /v1/schedules/{namespace}/{name}/watermark", Needs::Operate, Area::Namespace),
+    ("PUT /v1/schedules/{namespace}/{name}/last_success", Needs::Operate, Area::Namespace),
     ("GET /v1/schedules/{namespace}/{name}/next", Needs::Read, Area::Namespace),
     ("GET /v1/schedules/{namespace}/{name}/revisions", Needs::Read, Area::Namespace),
     ("GET /v1/schedules/{namespace}/{name}/firings", Needs::Read, Area::Namespace),

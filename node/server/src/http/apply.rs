@@ -1,6 +1,8 @@
 //! `/v1/apply`: creates, updates and deletes a set of schedules. `/v1/applications`: tracks which deployment of an
 //! application is the newest.
 
+use std::sync::Arc;
+
 use axum::Extension;
 use axum::body::{Body, Bytes, to_bytes};
 use axum::extract::rejection::PathRejection;
@@ -10,13 +12,13 @@ use axum::response::IntoResponse;
 use campanile_api::apply::{ApplyParams, ApplyRequest, ApplyResponse, PartialApply, read_apply};
 use campanile_api::deployment::{DeploymentClaim, DeploymentStatus, deployment_id};
 use campanile_api::diff::Credentials;
-use campanile_api::lint::warning;
 use campanile_api::object_reader::read;
 use campanile_api::problem::Problem;
 use campanile_api::resource::{Kind, ResourceId};
 use campanile_api::schedule::Warning;
 use campanile_core::machine::Machine;
 use campanile_core::model::definition::ScheduleName;
+use campanile_core::model::token::{Access, Scope};
 use campanile_core::primitives::time::Span;
 use campanile_core::state::deployment::DeploymentId;
 
@@ -27,16 +29,19 @@ use super::response::{ApiResult, ok};
 use super::{App, access};
 use crate::auth::Principal;
 use crate::service::Consistency;
+use crate::service::apply::Footprint;
 use crate::service::write::Caller;
 
 /// Apply a set of schedules.
 ///
-/// Creates or updates all schedules of the set. With `prune_label`, it also deletes schedules that are not in the set
-/// and have no timers. A task also stays while it has other work or callers, and while another deployment runs.
-/// Either all changes succeed or none, also if a node fails meanwhile. The body has at most 64 MiB.
+/// Creates or updates all schedules of the set. With `prune_label`, it also deletes the schedules that are not in the set
+/// and have no timers, and the resources that the set no longer declares. A task also stays while it has other work or callers,
+/// and while another deployment runs. Either all these changes succeed or none, also if a node fails meanwhile. Applies of the
+/// same objects run one after the other. The body has at most 64 MiB.
 ///
-/// The `resources` are stored before the schedules, once the whole set is valid. Each that changes needs the permission of its
-/// own request. All but a dry run needs the scope `write`. Without that scope, credentials are neither shown nor compared.
+/// The `resources` are stored before the schedules, once the whole set is valid. Each that changes or is pruned needs the
+/// permission of its own request. All but a dry run needs the scope `write`. Without that scope, a dry run shows what that scope
+/// would do in the same namespaces, and credentials are neither shown nor compared.
 #[utoipa::path(
     post, path = "/v1/apply", operation_id = "apply", tag = "schedules",
     params(
@@ -80,13 +85,18 @@ pub(crate) async fn apply(
         let read = read_apply(&body, service.now());
         // The answer to an invalid set of a reader must be its errors, so only a valid one tells whether it is a dry run.
         let set = ApplyParams { deployment, environment, only, credentials, ..read? };
-        if set.dry_run { Ok(set) } else { may_write.map(|()| set) }
+        if !set.dry_run {
+            may_write?;
+        }
+        Ok((Footprint::of(&service.cluster_handle().state(), &set), set))
     });
-    let mut set = set.await?;
+    let (footprint, mut set) = set.await?;
     set.schedules.iter().try_for_each(|(name, _)| principal.check_namespace(name.namespace()))?;
-    let machine = match set.dry_run {
-        true => app.service.replica.read(Consistency::Linearizable).await?,
-        false => app.service.cluster_handle().state(),
+    let (_guard, machine) = match set.dry_run {
+        true => (None, app.service.replica.read(Consistency::Linearizable).await?),
+        false => {
+            (Some(app.service.lock_set(&caller, footprint).await?), app.service.cluster_handle().state())
+        }
     };
     set.resources.iter().try_for_each(|resource| check_read(&principal, &machine, &resource.id))?;
     let user = namespaces.clone();
@@ -94,15 +104,17 @@ pub(crate) async fn apply(
         let warnings = service.prepare_set(&machine, &mut set, &user);
         Ok((service.plan_resources(&machine, &set, &user)?, set, warnings))
     });
-    let (resources, set, mut warnings) = prepared.await?;
-    for (index, resource) in resources.changed(&set).filter(|_| credentials == Credentials::Shown) {
-        match check_change(&app, &principal, &resource.id) {
-            Err(problem) if set.dry_run => {
-                warnings.push(warning("forbidden", &format!("/resources/{index}"), problem.detail))
-            }
-            checked => checked?,
-        }
+    let (mut resources, set, warnings) = prepared.await?;
+    let writer = as_writer(principal);
+    let changed = resources.changed(&set).map(|resource| (&resource.id, "change"));
+    for (id, action) in changed.chain(resources.pruned.iter().map(|id| (id, "be pruned"))) {
+        check_change(&app, &writer, id).map_err(|problem| Problem {
+            detail: format!("{id} would {action}: {}", problem.detail),
+            ..problem
+        })?;
     }
+    // A team can repeat a shared calendar in its files. That must not make it the one who has to delete it.
+    resources.added.retain(|id| check_change(&app, &writer, id).is_ok());
     let mut applied = match set.dry_run {
         true => app.service.dry_run_apply(set, resources, namespaces).await?,
         false => app.service.apply(&caller, set, resources, namespaces).await?,
@@ -125,7 +137,16 @@ fn check_read(user: &Principal, machine: &Machine, id: &ResourceId) -> Result<()
     }
 }
 
-/// Fails if a user may not change a resource with its own request.
+/// Returns the user who would apply a set that this one previews, so that a review fails if the merge would.
+fn as_writer(user: Principal) -> Principal {
+    if user.access.allows(&Scope::Write) {
+        return user;
+    }
+    let access = Access { scopes: vec![Scope::Write], namespaces: user.access.namespaces.clone() };
+    Principal::new("the token that applies the set".into(), Arc::new(access))
+}
+
+/// Fails if a user may not change or delete a resource with its own request.
 fn check_change(app: &App, user: &Principal, id: &ResourceId) -> Result<(), Problem> {
     let route = match (id.kind, &id.name) {
         (Kind::Calendar, _) => "/v1/calendars/{name}",
@@ -135,7 +156,6 @@ fn check_change(app: &App, user: &Principal, id: &ResourceId) -> Result<(), Prob
         (Kind::Notify, None) => "/v1/recipients",
     };
     access::check_put(app, user, route, id.name.as_deref().unwrap_or_default())
-        .map_err(|problem| Problem { detail: format!("{id} would change: {}", problem.detail), ..problem })
 }
 
 /// Returns the stated environment, or the warning that it is no namespace. That is an error only on request, because released

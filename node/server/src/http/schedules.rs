@@ -24,7 +24,8 @@ use campanile_api::problem::Problem;
 use campanile_api::revision::Revision;
 use campanile_api::schedule::Warning;
 use campanile_api::schedule::{STATES, Schedule};
-use campanile_api::schedule_commands::{PauseRequest, ResumeRequest, TriggerRequest};
+use campanile_api::schedule_commands::{LastSuccess, PauseRequest, ResumeRequest, TriggerRequest};
+use campanile_api::spec::is_anchored_by_start;
 use campanile_api::time::Rfc3339;
 use campanile_api::watermark::{SetWatermarkRequest, SetWatermarkResponse};
 use campanile_core::model::definition::ScheduleName;
@@ -198,14 +199,16 @@ pub(crate) async fn put(
     params.reject_unknown()?;
     let condition = precondition(&headers)?;
     let schedule_name = name.clone();
-    let definition = read_json(&app, body, move |body| parse_definition::read(body, &schedule_name)).await;
-    let mut definition = definition.map_err(|mut problem| {
+    let read = read_json(&app, body, move |body| {
+        Ok((parse_definition::read(body, &schedule_name)?, is_anchored_by_start(&body.value)))
+    });
+    let (mut definition, is_anchored_by_start) = read.await.map_err(|mut problem| {
         for error in problem.errors.iter_mut().filter(|error| error.pointer == "/formerly") {
             error.hint = "only a set renames a schedule: send this one to POST /v1/apply".into();
         }
         problem
     })?;
-    let warnings = app.service.prepare_put(&name, &mut definition).await?;
+    let warnings = app.service.prepare_put(&name, &mut definition, is_anchored_by_start).await?;
     if dry_run {
         let mut preview = app.service.dry_run_put(name, condition, definition, namespaces).await?;
         preview.warnings.extend(warnings);
@@ -330,6 +333,29 @@ pub(crate) async fn dismiss(
     _: NoParams,
 ) -> ApiResult {
     ok(&Dismissal { dismissed: app.service.dismiss(&caller, name).await? })
+}
+
+/// Set or clear the last success of a schedule.
+///
+/// An incremental job continues from this time, which `status.succeeded_for` shows. It is refused while a run is in progress.
+#[utoipa::path(
+    put, path = "/v1/schedules/{namespace}/{name}/last_success", operation_id = "set_last_success", tag = "schedules",
+    params(
+        ("namespace" = String, Path), ("name" = String, Path),
+    ),
+    request_body = LastSuccess,
+    responses((status = 200, description = "The value that was set.", body = LastSuccess)),
+)]
+pub(crate) async fn set_last_success(
+    State(app): State<App>,
+    Extension(caller): Extension<Caller>,
+    SchedulePath(name): SchedulePath,
+    _: NoParams,
+    body: Bytes,
+) -> ApiResult {
+    let wanted: LastSuccess = read_json(&app, body, read).await?;
+    app.service.set_last_success(&caller, name, wanted.at.map(|at| at.0)).await?;
+    ok(&wanted)
 }
 
 /// Resume a paused schedule.

@@ -88,7 +88,17 @@ fn plan(
     let (mut planner, request) =
         (Planner::new(options), RequestMeta { origin: None, by: "campanile".into(), key: None });
     let body = planner
-        .apply(machine, at, BulkWrite { puts, prunes: Vec::new(), renamed_from: BTreeMap::new(), request })
+        .apply(
+            machine,
+            at,
+            BulkWrite {
+                puts,
+                prunes: Vec::new(),
+                renamed_from: BTreeMap::new(),
+                pruned_resources: Vec::new(),
+                request,
+            },
+        )
         .map_err(|(index, why)| (index, why.to_string()))?;
     Ok(planner.prepare(machine, at, body))
 }

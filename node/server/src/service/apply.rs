@@ -5,6 +5,7 @@ mod changes;
 mod credentials;
 mod deployment;
 mod dry_run;
+mod lock;
 mod ownership;
 mod prune;
 mod rename;
@@ -18,8 +19,9 @@ use campanile_api::apply::{ApplyParams, ApplyResponse};
 use campanile_api::object_reader::ValidationErrors;
 use campanile_api::problem::{Code, Problem};
 use campanile_api::schedule::Warning;
+use campanile_api::spec::keep_anchors;
 use campanile_core::machine::Machine;
-use campanile_core::machine::command::{Operation, RequestMeta};
+use campanile_core::machine::command::{Operation, Precondition, RequestMeta};
 use campanile_core::model::definition::{Definition, ScheduleName};
 use campanile_core::model::reply::{Change, Rejection, Reply, WriteResult};
 use campanile_core::plan::{BulkWrite, Planner};
@@ -30,18 +32,26 @@ use parking_lot::Mutex;
 
 use self::changes::Changes;
 use self::deployment::{change_by, check_deployment};
+pub(crate) use self::lock::Footprint;
+use self::lock::SetGuard;
+pub(super) use self::lock::SetLocks;
 use self::rename::Renames;
 use self::resources::ResourcePlan;
 use super::Service;
+use super::admission::JobChange;
+use super::dry_run::{change, changed_fields};
 use super::former_names::follow_renames;
 use super::namespace_check::{NamespaceCheck, has_limited_author};
 use super::one_offs;
-use super::schedules::unexpected;
+use super::schedules::{check_application, unexpected};
 use super::write::{Caller, PlanOutcome, PlanWrite, WriteError, guard, rejection_error};
 use crate::cluster::handle::NotCommitted;
 use crate::history::NamespaceFilter;
 use campanile_api::lint;
 use campanile_api::times::{PastTimes, cannot_evaluate};
+
+/// The maximum number of schedules whose changed fields a response has.
+const MAX_DESCRIBED: usize = 50;
 
 /// The schedule names for the parts of the last planned command: first puts, then prunes.
 type PlannedNames = Arc<Mutex<Vec<ScheduleName>>>;
@@ -58,7 +68,42 @@ struct ValidSet {
 }
 
 impl Service {
-    /// Puts the resources of a set. Then puts its schedules and removes those to prune, all or nothing. Removes only
+    /// Waits until no earlier apply changes the same objects. The caller then reads the state, and keeps the guard until the set
+    /// is applied.
+    pub(crate) async fn lock_set(&self, caller: &Caller, footprint: Footprint) -> Result<SetGuard, Problem> {
+        let guard = tokio::time::timeout_at(caller.deadline, self.set_locks.lock(footprint)).await;
+        let why = "another apply of the same schedules is still running, so nothing was changed; try again";
+        guard.map_err(|_| Problem::new(Code::NotReady, why))
+    }
+
+    /// Fails if a set would stop a working job. An application is exempt, because its new workers start only afterwards.
+    async fn check_set_admission(
+        &self,
+        params: &ApplyParams,
+        resources: &ResourcePlan,
+    ) -> Result<(), Problem> {
+        if params.deployment.is_some() {
+            return Ok(());
+        }
+        let stored = &resources.stored;
+        let renamed: BTreeMap<_, _> =
+            params.formerly.iter().filter_map(|(old, new)| Some((new, stored.named(old)?))).collect();
+        let mut jobs = Vec::new();
+        for (index, (name, new)) in
+            params.schedules.iter().enumerate().filter(|(_, (_, it))| it.has_limited_author.0)
+        {
+            let Some(old) = stored.named_now_or_before(name).or(renamed.get(name).copied()) else { continue };
+            jobs.push(JobChange {
+                pointer: format!("/schedules/{index}"),
+                namespace: name.namespace(),
+                old: &old.definition,
+                new,
+            });
+        }
+        self.check_admission((stored, &resources.machine), jobs).await
+    }
+
+    /// Puts the resources of a set. Then puts its schedules and removes what it prunes, all or nothing. Removes only
     /// schedules in the given namespaces, which must include those of the set.
     ///
     /// Fails with `invalid_schedule`, which lists the errors of every schedule.
@@ -70,6 +115,7 @@ impl Service {
         namespaces: NamespaceFilter,
     ) -> Result<ApplyResponse, WriteError> {
         let (params, before) = (Arc::new(params), Arc::clone(&resources.machine));
+        let resources = Arc::new(resources);
         let (reply, mut valid) = match before.requests().lookup(&caller.request()).ok().flatten() {
             Some(reply) => (reply, ValidSet::default()),
             None => self.apply_new(caller, &params, &resources, namespaces).await?,
@@ -99,6 +145,9 @@ impl Service {
         warnings.extend(self.keep_next_runs(&machine, params));
         warnings.extend(credentials::keep_hidden(&machine, params));
         for (name, definition) in &mut params.schedules {
+            if let Some(stored) = machine.named(name).filter(|_| params.anchored_by_start.contains(name)) {
+                keep_anchors(&stored.definition, Arc::make_mut(definition));
+            }
             if let Some((followed, warning)) =
                 follow_renames(&machine, (name, definition), |it| declared.contains(it))
             {
@@ -119,18 +168,21 @@ impl Service {
         self: &Arc<Self>,
         caller: &Caller,
         params: &Arc<ApplyParams>,
-        resources: &ResourcePlan,
+        resources: &Arc<ResourcePlan>,
         namespaces: NamespaceFilter,
     ) -> Result<(Reply, ValidSet), WriteError> {
-        let (machine, set) = (Arc::clone(&resources.machine), params.clone());
+        let (planned, set) = (Arc::clone(resources), params.clone());
         // The log would reject the schedules only after the resources have changed.
         let needs_simulation = resources.changed(params).next().is_some();
         let valid = self.run_blocking_for_write(move |service| {
-            Ok(service.validate_set(&machine, &set, &namespaces, needs_simulation))
+            Ok(service.validate_set(&planned, &set, &namespaces, needs_simulation))
         });
         let valid = valid.await??;
-        for (_, resource) in resources.changed(params) {
-            self.put_resource(caller, resource).await?;
+        self.check_set_admission(params, resources).await?;
+        self.put_resources(caller, params, resources).await?;
+        // The lock is that of this node, so another leader can have applied another set since the plan.
+        if !params.resources.is_empty() && self.cluster.state().epoch() != resources.stored.epoch() {
+            return Err(WriteError::NotCommitted(NotCommitted::NotSent("another leader was elected".into())));
         }
         if valid.size <= staged::ALWAYS_STAGED {
             match self.apply_in_one_entry(caller, params, &valid.changes).await {
@@ -156,13 +208,14 @@ impl Service {
     /// Validates every schedule that would change. Slow.
     fn validate_set(
         &self,
-        before: &Arc<Machine>,
+        resources: &ResourcePlan,
         params: &ApplyParams,
         namespaces: &NamespaceFilter,
         needs_simulation: bool,
     ) -> Result<ValidSet, WriteError> {
+        let before = &resources.machine;
         let now = self.now().max(before.clock());
-        check_deployment(before, params, now)?;
+        check_conflicts(before, params, now)?;
         let renames = Renames::find(before, params, namespaces);
         renames.check(before, params)?;
         let (machine, errors, mut size) = (&*renames.machine, ValidationErrors::default(), 0);
@@ -187,8 +240,17 @@ impl Service {
             if is_changed || renames.stored.contains_key(name) {
                 size += definition.encoded_size();
             }
+            // A pause by hand is no drift, but whoever compares the files must learn of it. An application is told only of changes.
+            if is_changed || params.deployment.is_none() {
+                warnings.extend(
+                    lint::check_stays_paused(current, definition).map(|warning| warning.inside(&pointer)),
+                );
+            }
             if !is_changed {
                 continue;
+            }
+            if params.deployment.is_none() {
+                check_application(machine, (name, Precondition::None), definition)?;
             }
             if errors.is_full() {
                 break;
@@ -206,7 +268,7 @@ impl Service {
             warnings.extend(
                 found_warnings
                     .into_iter()
-                    .chain(lint::check_stays_paused(current, definition))
+                    .chain(lint::check_calendars(machine, definition, now))
                     .chain(lint::check_references(machine, definition, |it| {
                         set.contains_key(it) || params.formerly.contains_key(it)
                     }))
@@ -217,7 +279,12 @@ impl Service {
         let pruned = prune::plan(machine, params, namespaces, now);
         warnings.extend(pruned.warnings);
         retired.extend(pruned.retired);
-        let changes = Arc::new(Changes { renames, completed, prunes: pruned.deleted });
+        let changes = Arc::new(Changes {
+            renames,
+            completed,
+            prunes: pruned.deleted,
+            pruned_resources: resources.pruned.clone(),
+        });
         if needs_simulation {
             self.simulate(before, params, &changes, namespaces, now)?;
         }
@@ -297,7 +364,13 @@ impl Service {
                 None => {}
             }
         }
-        for (name, _) in &params.schedules {
+        for (name, definition) in &params.schedules {
+            let stored = before.named(name).filter(|_| changes.get(name) == Some(&Change::Changed));
+            if let Some(stored) = stored.filter(|_| applied.fields.len() < MAX_DESCRIBED) {
+                applied
+                    .fields
+                    .insert(name.to_string(), changed_fields(Some(stored), definition, params.credentials));
+            }
             let list = match changes.get(name) {
                 Some(Change::Created) => &mut applied.created,
                 Some(Change::Changed) => &mut applied.changed,
@@ -324,11 +397,32 @@ impl Service {
     }
 }
 
+/// Refuses a set that would undo the work of a newer deployment, of another set, or of an edit since its file was saved.
+fn check_conflicts(machine: &Machine, params: &ApplyParams, now: Timestamp) -> Result<(), Problem> {
+    check_deployment(machine, params, now)?;
+    if params.copies.is_empty() {
+        return Ok(());
+    }
+    for (name, definition) in &params.schedules {
+        let Some((copy, stored)) = params.copies.get(name).zip(machine.named(name)) else { continue };
+        // A file that is applied a second time changes nothing, and so undoes nothing.
+        if copy.is_outdated_by(stored) && change(Some(stored), definition) != Change::Unchanged {
+            let detail = format!(
+                "{name} is a copy of revision {}, and would undo the changes up to revision {}, so nothing was changed: edit \
+                 the output of `campanile schedule get {name} -o yaml`, or remove `revision` from the file to replace them",
+                copy.revision, stored.revision.0
+            );
+            return Err(Problem::new(Code::VersionConflict, detail));
+        }
+    }
+    Ok(())
+}
+
 /// Plans the schedules that differ from the state at this log position.
 fn plan(caller: &Caller, params: Arc<ApplyParams>, changes: Arc<Changes>, parts: PlannedNames) -> PlanWrite {
     let request = caller.request();
     Arc::new(move |planner, at: Timestamp, machine| {
-        if let Err(problem) = check_deployment(machine, &params, at) {
+        if let Err(problem) = check_conflicts(machine, &params, at) {
             return PlanOutcome::Refuse(problem);
         }
         let write = changes.write(machine, &params, request.clone());

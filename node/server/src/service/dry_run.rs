@@ -16,7 +16,7 @@ use campanile_core::plan::WriteTarget;
 use campanile_core::recurrence::occurrences::{Occurrences, SearchBudget};
 
 use super::diff::{self, DiffLimits, DiffSide};
-use super::namespace_check::{NamespaceCheck, has_limited_author};
+use super::namespace_check::NamespaceCheck;
 use super::schedules::if_match_missing;
 use super::validate::check_backup_directory;
 use super::write::{WriteError, rejection_error};
@@ -39,7 +39,7 @@ impl Service {
     ) -> Result<ScheduleDryRun, WriteError> {
         let machine = self.replica.read(Consistency::Linearizable).await?;
         let current = machine.named(&name).cloned();
-        definition.has_limited_author = has_limited_author(&machine, &namespaces, &name, &definition);
+        self.record_author(&machine, &namespaces, &name, &mut definition).await?;
         condition
             .check(current.as_ref().map(|current| current.updated_index))
             .map_err(|rejection| if_match_missing(&name, rejection_error(rejection)))?;

@@ -82,7 +82,7 @@ impl<'a> NamespaceCheck<'a> {
             errors.push(error("/concurrency_key", detail.into(), self.use_own("key")));
         }
         // Whoever can change where a secret goes, or what runs with it, can read it.
-        let is_changed = old.is_none_or(|old| signed_parts(old) != signed_parts(definition));
+        let is_changed = old.is_none_or(|old| executed_parts(old) != executed_parts(definition));
         for (pointer, target) in definition.targets_with_pointers().filter(|_| is_changed) {
             errors.extend(target.secrets().filter_map(|secret| self.foreign_secret(&pointer, secret)));
         }
@@ -236,7 +236,7 @@ impl<'a> NamespaceCheck<'a> {
     }
 }
 
-/// Returns true if a user who is restricted to some namespaces writes this definition, or wrote an earlier revision.
+/// Returns true if a user who is restricted to some namespaces writes what this definition runs, or did so in an earlier revision.
 /// The mark stays through later edits, because their authors do not review the command.
 pub(super) fn has_limited_author(
     machine: &Machine,
@@ -245,8 +245,8 @@ pub(super) fn has_limited_author(
     definition: &Definition,
 ) -> Since<5, bool> {
     let current = machine.named(name);
-    let is_limited_change =
-        !user.is_all() && current.is_none_or(|current| !current.is_as_defined_by(definition));
+    let is_limited_change = !user.is_all()
+        && current.is_none_or(|current| executed_parts(&current.definition) != executed_parts(definition));
     let is_marked = current.is_some_and(|current| current.definition.has_limited_author.0);
     Since(is_marked || is_limited_change)
 }
@@ -255,8 +255,8 @@ fn error(pointer: &str, detail: String, hint: String) -> FieldError {
     FieldError { pointer: pointer.into(), detail, hint, column: None }
 }
 
-/// Returns the parts of a definition that get its secrets, or that its signatures cover.
-fn signed_parts(definition: &Definition) -> (&Target, &str, Option<&Action>, Option<&Action>) {
+/// Returns the parts of a definition that say what runs. They get its secrets, and its signatures cover them.
+fn executed_parts(definition: &Definition) -> (&Target, &str, Option<&Action>, Option<&Action>) {
     let Definition { target, payload, on_failure, on_success, .. } = definition;
     (target, payload, on_failure.as_deref(), on_success.as_deref())
 }

@@ -127,6 +127,7 @@ impl Service {
             recent: Vec::new(),
             last_success_at: schedule.last_success_at().map(Rfc3339),
             missing_since: machine.missing_since(schedule).map(|at| Rfc3339(at.min(now))),
+            succeeded_for: schedule.succeeded_for().map(Rfc3339),
             fired: schedule.fired,
             running,
             queued: schedule.unfinished.saturating_sub(schedule.held).saturating_sub(running),

@@ -11,9 +11,12 @@ use campanile_api::payload::{JsonBody, Payload};
 use campanile_api::problem::{Code, Problem};
 use campanile_api::schedule::Warning;
 use campanile_api::schedule_commands::{TriggerRequest, overrides};
+use campanile_api::spec::keep_anchors;
 use campanile_api::{edit, merge_patch, parse_definition};
 use campanile_core::machine::Machine;
-use campanile_core::machine::command::{DismissFailure, Operation, Precondition, PutSchedule};
+use campanile_core::machine::command::{
+    DismissFailure, Operation, Precondition, PutSchedule, SetLastSuccess,
+};
 use campanile_core::model::definition::{CatchUp, Definition, ScheduleName};
 use campanile_core::model::reply::{DecidedFiring, Reply, WriteResult};
 use campanile_core::model::schedule::Schedule;
@@ -21,8 +24,10 @@ use campanile_core::model::task::{APPLICATION, ENVIRONMENT, OWNER, is_task};
 use campanile_core::model::trace::TraceContext;
 use campanile_core::plan::{FiringOverrides, PauseOptions, ResumeFrom, WriteTarget};
 use campanile_core::primitives::format::Needs;
+use campanile_core::primitives::time::Timestamp;
 use tokio::time::Instant;
 
+use super::admission::JobChange;
 use super::former_names::{check_former_name, follow_renames};
 use super::namespace_check::{NamespaceCheck, has_limited_author};
 use super::write::{Caller, PlanOutcome, PlanWithService, PlanWrite, WriteError, rejection_error};
@@ -46,14 +51,18 @@ pub struct WrittenSchedule {
 }
 
 impl Service {
-    /// Gives the references of a definition their present names. Returns the warnings about putting it that its view
+    /// Gives the references of a definition their present names, and its intervals the anchors that must stay. Returns the warnings about putting it that its view
     /// cannot have afterwards.
     pub(crate) async fn prepare_put(
         self: &Arc<Self>,
         name: &ScheduleName,
         definition: &mut Definition,
+        is_anchored_by_start: bool,
     ) -> Result<Vec<Warning>, Problem> {
         let machine = self.cluster.state();
+        if let Some(stored) = machine.named(name).filter(|_| is_anchored_by_start) {
+            keep_anchors(&stored.definition, definition);
+        }
         let mut warnings = Vec::from_iter(check_former_name(&machine, name));
         if let Some((followed, warning)) = follow_renames(&machine, (name, definition), |_| false) {
             *definition = followed;
@@ -79,8 +88,7 @@ impl Service {
         mut definition: Definition,
         namespaces: &NamespaceFilter,
     ) -> Result<WrittenSchedule, WriteError> {
-        definition.has_limited_author =
-            has_limited_author(&self.cluster.state(), namespaces, &name, &definition);
+        self.record_author(&self.cluster.state(), namespaces, &name, &mut definition).await?;
         let wanted = WriteTarget { name: name.clone(), condition, request: caller.request() };
         // The plan of a change can count the times since the last firing, and that of a follow-up visits other
         // schedules.
@@ -99,8 +107,7 @@ impl Service {
             };
             let validated = match is_replay(machine, &wanted) {
                 true => Ok(()),
-                false => check_undeclared(machine, &wanted.name, &definition)
-                    .and_then(|()| check_owner(machine, &wanted, &definition))
+                false => check_application(machine, (&wanted.name, wanted.condition), &definition)
                     .and_then(|()| {
                         NamespaceCheck::new(machine, &namespaces).check(&wanted.name, current, &definition)
                     })
@@ -123,6 +130,27 @@ impl Service {
             .await
             .map_err(|failure| if_match_missing(&name, failure))?;
         self.written_schedule(&reply)
+    }
+
+    /// Records whether a team has written a definition. Fails if the job would then stop.
+    pub(super) async fn record_author(
+        &self,
+        machine: &Machine,
+        user: &NamespaceFilter,
+        name: &ScheduleName,
+        definition: &mut Definition,
+    ) -> Result<(), Problem> {
+        definition.has_limited_author = has_limited_author(machine, user, name, definition);
+        let Some(stored) = machine.named(name).filter(|_| definition.has_limited_author.0) else {
+            return Ok(());
+        };
+        let job = JobChange {
+            pointer: String::new(),
+            namespace: name.namespace(),
+            old: &stored.definition,
+            new: definition,
+        };
+        self.check_admission((machine, machine), vec![job]).await
     }
 
     /// Changes the fields of a JSON merge patch. If another request changes the schedule meanwhile, the patch is merged
@@ -225,6 +253,18 @@ impl Service {
         }
     }
 
+    /// Sets or clears the last success of a schedule.
+    pub(crate) async fn set_last_success(
+        self: &Arc<Self>,
+        caller: &Caller,
+        name: ScheduleName,
+        to: Option<Timestamp>,
+    ) -> Result<(), WriteError> {
+        let command = SetLastSuccess { name, to, request: caller.request(), needs: Needs };
+        let plan: PlanWrite = Arc::new(move |_, _, _| propose(Operation::SetLastSuccess(command.clone())));
+        self.write(caller, plan).await.map(drop)
+    }
+
     /// Starts a run now, or for a given scheduled time.
     ///
     /// Fails with `overlap` if another run is active and the overlap policy is `skip`.
@@ -281,6 +321,17 @@ pub(super) fn if_match_missing(name: &ScheduleName, failure: WriteError) -> Writ
     }
 }
 
+/// Refuses a definition that would take a schedule from the application that it belongs to.
+pub(super) fn check_application(
+    machine: &Machine,
+    (name, condition): (&ScheduleName, Precondition),
+    new: &Definition,
+) -> Result<(), Problem> {
+    check_undeclared(machine, name, new)?;
+    // An edit of a known version can change the owner.
+    if condition == Precondition::None { check_owner(machine, name, new) } else { Ok(()) }
+}
+
 /// Refuses a schedule that calls a task, and would replace a job or a task that an application declares.
 fn check_undeclared(machine: &Machine, name: &ScheduleName, new: &Definition) -> Result<(), Problem> {
     let is_caller =
@@ -293,20 +344,16 @@ fn check_undeclared(machine: &Machine, name: &ScheduleName, new: &Definition) ->
     })
 }
 
-/// Refuses to replace the schedule of one environment with that of another. An edit of a known version can change the
-/// owner.
-fn check_owner(machine: &Machine, wanted: &WriteTarget, new: &Definition) -> Result<(), Problem> {
-    let Some(current) = machine.named(&wanted.name).map(|it| &*it.definition) else { return Ok(()) };
+/// Refuses to replace the schedule of one environment with that of another.
+fn check_owner(machine: &Machine, name: &ScheduleName, new: &Definition) -> Result<(), Problem> {
+    let Some(current) = machine.named(name).map(|it| &*it.definition) else { return Ok(()) };
     match current.about.labels.get(OWNER).zip(new.about.labels.get(OWNER)) {
         Some((stored, owner))
-            if stored != owner
-                && wanted.condition == Precondition::None
-                && !have_one_environment(machine, [(stored, current), (owner, new)]) =>
+            if stored != owner && !have_one_environment(machine, [(stored, current), (owner, new)]) =>
         {
             let detail = format!(
-                "{} belongs to the application in the namespace {stored}, so nothing was changed: use another name, or \
-                 delete it first",
-                wanted.name
+                "{name} belongs to the application in the namespace {stored}, so nothing was changed: use another name, or \
+                 delete it first"
             );
             Err(Problem::new(Code::Conflict, detail))
         }

@@ -184,15 +184,28 @@ impl Service {
         }
         let mut warnings = self.unserved_queues(others).await;
         for (queue, namespace) in unadmitted.into_iter().take(MAX_CHECKED_QUEUES) {
-            let admits = |served: &Namespaces| !served.is_all() && served.includes(namespace);
-            let is_known =
-                machine.roster().workers_in(queue).any(|(_, worker)| admits(&worker.profile.namespaces));
-            let listed = timeout(QUEUE_CHECK_TIMEOUT, self.listed_workers(queue));
-            if !is_known && listed.await.is_ok_and(|workers| !workers.values().any(admits)) {
+            let served = self.served_namespaces(queue).await;
+            if !served.iter().any(|served| !served.is_all() && served.includes(namespace)) {
                 warnings.push(lint::warning("not_admitted", "", describe_admission(namespace, queue)));
             }
         }
         warnings
+    }
+
+    /// Returns the namespaces that each known worker of a queue serves. A node that hangs must not delay a write, so its
+    /// ephemeral workers can be missing.
+    pub(super) async fn served_namespaces(&self, queue: &Arc<str>) -> Vec<Namespaces> {
+        let query = WorkerQuery { queue: Some(queue.clone()), limit: MAX_WORKERS, ..WorkerQuery::default() };
+        let present = self
+            .workers
+            .find_within(&query, QUEUE_CHECK_TIMEOUT)
+            .await
+            .into_iter()
+            .filter(|seen| !seen.said.has_left);
+        let machine = self.cluster.state();
+        let permanent =
+            machine.roster().workers_in(queue).map(|(_, worker)| worker.profile.namespaces.clone());
+        present.map(|seen| seen.said.namespaces).chain(permanent).collect()
     }
 
     /// Warns about queues of which the cluster knows no worker. Most often, the name is wrong.

@@ -197,6 +197,23 @@ async fn the_cloud_events_option_adds_headers_and_keeps_the_body() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_content_type_header_sends_a_string_as_text_unless_it_names_json() {
+    let (cluster, receiver) = (TestCluster::one_node(), Receiver::start(ok).await);
+    let cases = [("text/plain", "a=1"), ("application/ld+json; charset=utf-8", "\"a=1\"")];
+    for (index, (media_type, body)) in cases.into_iter().enumerate() {
+        let mut definition = with_webhook(on_demand(&receiver.url), |webhook| {
+            webhook.headers = [("Content-Type".into(), media_type.into())].into();
+        });
+        definition.payload = "\"a=1\"".into();
+        cluster.put("billing/run", &definition).await;
+        cluster.trigger("billing/run").await;
+        let request = receiver.wait_for(index + 1).await.remove(index);
+        assert_eq!((request.header_text("content-type"), request.text.as_str()), (media_type, body));
+    }
+    cluster.close().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_notification_sends_the_result_of_a_firing_to_another_target() {
     fn refuses(_: u32) -> axum::response::Response {
         (StatusCode::BAD_REQUEST, "no").into_response()

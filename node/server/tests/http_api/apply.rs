@@ -77,10 +77,8 @@ async fn a_dry_run_reports_changed_fields_and_times_and_stores_nothing() {
     assert_eq!(diffs, [("a/one", "changed", 0, 25), ("a/new", "created", 50, 0), ("a/two", "pruned", 0, 50)]);
     assert_eq!(
         dry_run.body["diffs"][0]["fields"],
-        json!([
-            {"pointer": "/specs/0/every", "from": "1m", "to": "2m"},
-            {"pointer": "/target/webhook/timeout", "from": "1m", "to": "2m"},
-        ])
+        json!([{"pointer": "/specs/0/every", "from": "1m", "to": "2m"}]),
+        "the default timeout follows the interval, and is no change of its own"
     );
     assert_eq!(api.log.committed(), 1);
     let real = api.post("/v1/apply", &set(&[named("one", "2m"), named("new", "1h")])).await;
@@ -109,9 +107,9 @@ async fn a_set_with_an_error_is_rejected_and_every_error_is_reported() {
         pointers,
         ["/schedules/1/exclude", "/schedules/2/exclude/0/calendar", "/schedules/3/specs/0/at"]
     );
-    let mut bare = named("bare", "1m");
-    bare["labels"] = json!({});
-    let response = api.post("/v1/apply", &set(&[named("good", "1s500ms"), bare])).await;
+    let mut foreign = named("foreign", "1m");
+    foreign["labels"] = json!({"app": "other"});
+    let response = api.post("/v1/apply", &set(&[named("good", "1s500ms"), foreign])).await;
     let pointers: Vec<&str> = response.body["errors"]
         .as_array()
         .unwrap()

@@ -112,12 +112,13 @@ async fn what_has_no_meaning_with_a_fixed_delay_is_refused() {
 }
 
 #[tokio::test]
-async fn an_interval_can_start_now_or_warns_that_it_misses_its_start() {
+async fn an_interval_can_start_now_or_at_its_start() {
     let api = Api::leader();
     let now = Rfc3339(api.log.now() - Span::from_secs(1));
     api.put(PATH, &poller(&json!({"specs": [{"at": now}, {"every": "7d", "anchor": now}]}))).await;
     api.advance(Span::from_secs(1));
     assert_eq!(lease(&api).await.len(), 1);
-    let late = json!({"specs": [{"every": "14d"}], "start_at": Rfc3339(api.log.now() + Span::from_secs(61))});
-    assert_eq!(api.put(PATH, &poller(&late)).await.body["status"]["warnings"][0]["code"], "not_anchored");
+    let start = json!(Rfc3339(api.log.now() + Span::from_secs(61)));
+    let late = api.put(PATH, &poller(&json!({"specs": [{"every": "14d"}], "start_at": start}))).await.body;
+    assert_eq!((&late["specs"][0]["anchor"], &late["status"]["next"][0]), (&start, &start), "{late}");
 }

@@ -59,7 +59,7 @@ async fn every_operation_is_served_and_has_a_summary() {
             }
         }
     }
-    assert_eq!(operations, 123);
+    assert_eq!(operations, 124);
 }
 
 #[test]

@@ -84,6 +84,7 @@ const TABLE: [(&[&str], Bound, &str); 21] = [
         Bound::Own,
         "POST /v1/schedules/{namespace}/{name}/pause POST /v1/schedules/{namespace}/{name}/resume \
          POST /v1/schedules/{namespace}/{name}/trigger POST /v1/schedules/{namespace}/{name}/watermark \
+         PUT /v1/schedules/{namespace}/{name}/last_success \
          POST /v1/schedules/{namespace}/{name}/dismiss \
          POST /v1/firings/{id}/rerun POST /v1/firings/{id}/cancel DELETE /v1/backfills/{id} \
          DELETE /v1/dead_letters/{firing} POST /v1/schedules/{namespace}/{name}/timers \

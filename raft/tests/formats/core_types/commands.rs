@@ -183,6 +183,7 @@ pub(crate) fn commands() -> Vec<Command> {
             request: plain(),
         }),
         Operation::BulkApply(BulkApply {
+            pruned_resources: Default::default(),
             puts: vec![put(None, None)],
             prunes: vec![delete()],
             renames: Since::default(),
@@ -297,6 +298,7 @@ pub(crate) fn commands() -> Vec<Command> {
             }),
         }),
         Operation::ApplyStaged(ApplyStaged {
+            pruned_resources: Default::default(),
             set: LogIndex(8),
             prune_label: Some(("app".into(), "x".into())),
             request: plain(),

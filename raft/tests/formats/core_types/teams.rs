@@ -170,6 +170,12 @@ pub(super) fn events() -> Vec<Event> {
             needs,
         },
         Event::LimitsSet { namespace: "a".into(), limits: LIMITS, by: "ann".into(), needs },
-        Event::RecipientsSet { namespace: Some("a".into()), is_removed: true, by: "ann".into(), needs },
+        Event::RecipientsSet {
+            namespace: Some("a".into()),
+            is_removed: true,
+            destinations: Default::default(),
+            by: "ann".into(),
+            needs,
+        },
     ]
 }

@@ -2,13 +2,14 @@
 
 use campanile_core::machine::Machine;
 use campanile_core::machine::command::{
-    BeginAttempt, Command, IncidentChange, LeaseOps, OpenPeriod, Operation, PauseSchedule, Rerun,
-    SetRecipients, Tick, UpdateIncidents, WaitingFirings,
+    ApplyStaged, BeginAttempt, BulkApply, Command, DeclareResources, IncidentChange, LeaseOps, OpenPeriod,
+    Operation, PauseSchedule, Rerun, SetLastSuccess, SetRecipients, Tick, UpdateIncidents, WaitingFirings,
 };
 use campanile_core::model::attempt::{Holder, Lease};
 use campanile_core::model::definition::{NoticeKind, NotifySettings, Overlap, ScheduleName};
 use campanile_core::model::event::{AfterAttempt, Event, EventRow, SkipReason};
 use campanile_core::model::firing::{FiringKind, FiringResult};
+use campanile_core::model::resource::{ResourceId, ResourceKind};
 use campanile_core::plan::{FiringOverrides, Planner, PlannerOptions, WriteTarget};
 use campanile_core::primitives::format::{FormatVersion, Needs, Since};
 use campanile_core::primitives::id::{AttemptNumber, Epoch, NodeId, Revision};
@@ -25,6 +26,12 @@ pub(super) fn commands() -> Vec<Command> {
         Operation::Rerun(rerun) => Some(Operation::Rerun(Rerun { follows_item: Since(true), ..rerun })),
         Operation::PauseSchedule(pause) => {
             Some(Operation::PauseSchedule(PauseSchedule { waiting: Since(WaitingFirings::AUTO), ..pause }))
+        }
+        Operation::BulkApply(set) => {
+            Some(Operation::BulkApply(BulkApply { pruned_resources: Since(resources()), ..set }))
+        }
+        Operation::ApplyStaged(set) => {
+            Some(Operation::ApplyStaged(ApplyStaged { pruned_resources: Since(resources()), ..set }))
         }
         _ => None,
     });
@@ -43,6 +50,8 @@ pub(super) fn commands() -> Vec<Command> {
         Operation::Tick(tick),
         Operation::LeaseOps(LeaseOps::begin(Holder::Node(NodeId(1)), vec![begin])),
         receipts(),
+        declaration(),
+        last_success("a/b", 60),
         Operation::SetRecipients(SetRecipients {
             namespace: None,
             settings: Some(NotifySettings { weekly_report: Since(true), ..NotifySettings::default() }.into()),
@@ -52,6 +61,27 @@ pub(super) fn commands() -> Vec<Command> {
         }),
     ];
     extended.chain(new).map(|body| Command { at: at(70), epoch: Epoch(1), body }).collect()
+}
+
+fn resources() -> Vec<ResourceId> {
+    ResourceKind::ALL
+        .map(|(name, kind)| ResourceId { kind, name: (kind != ResourceKind::Notify).then(|| name.into()) })
+        .into()
+}
+
+fn declaration() -> Operation {
+    let removed = vec![ResourceId { kind: ResourceKind::Queue, name: Some("old".into()) }];
+    Operation::DeclareResources(DeclareResources {
+        set: ("team".into(), "a".into()),
+        added: resources(),
+        removed,
+        needs: Needs,
+    })
+}
+
+fn last_success(name: &str, second: i64) -> Operation {
+    let name = ScheduleName::parse(name).unwrap();
+    Operation::SetLastSuccess(SetLastSuccess { name, to: Some(at(second)), request: plain(), needs: Needs })
 }
 
 fn receipts() -> Operation {
@@ -99,11 +129,19 @@ pub(super) fn rows() -> Vec<EventRow> {
             is_decisive: Since(true),
         },
         Event::CalendarPut { name: "off".into(), calendar: calendar.into(), by: "ann".into() },
+        Event::LastSuccessSet { uid: firing().uid, to: Some(at(60)), by: "ann".into(), needs: Needs },
+        Event::RecipientsSet {
+            namespace: None,
+            is_removed: false,
+            destinations: Since(vec!["email ops@example.com".into()]),
+            by: "ann".into(),
+            needs: Needs,
+        },
     ];
     events.map(|event| EventRow { at: at(70), event }).into()
 }
 
-/// Adds a run that holds its job, and one that waits for it, starting with a machine of version 11.
+/// Adds a run that holds its job, one that waits for it, a set and a deleted schedule, starting with a machine of version 11.
 pub(super) fn upgrade(mut machine: Machine) -> Machine {
     apply(&mut machine, 110, Operation::SetFormatVersion(FormatVersion(12)));
     apply(&mut machine, 110, receipts());
@@ -127,5 +165,19 @@ pub(super) fn upgrade(mut machine: Machine) -> Machine {
     assert!(
         machine.firing(first).is_some_and(|it| it.lease().is_some()) && machine.due().blocked_count() > 0
     );
+    apply(&mut machine, 111, declaration());
+    let target = WriteTarget {
+        name: ScheduleName::parse("other/gone").unwrap(),
+        condition: Default::default(),
+        request: plain(),
+    };
+    let (mut planner, definition) =
+        (Planner::new(PlannerOptions::default()), machine.named(&name).unwrap().definition.clone());
+    let put =
+        planner.put(&machine, at(111), target.clone(), definition.only_at(Some(at(900))).into()).unwrap();
+    apply(&mut machine, 111, put);
+    apply(&mut machine, 111, last_success("other/gone", 60));
+    let delete = planner.delete(&machine, at(111), target);
+    apply(&mut machine, 111, delete);
     machine
 }

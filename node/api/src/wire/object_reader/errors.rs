@@ -40,6 +40,7 @@ impl ValidationErrors {
     pub(super) fn add_wrong_type(&self, pointer: String, wanted: &str, got: &Value) {
         let (got, hint) = match got {
             Value::Null => ("null", ""),
+            Value::Bool(_) if wanted == "a text" => ("true or false", "put it in quotes"),
             Value::Bool(_) => ("true or false", ""),
             Value::Number(_) if wanted == "a text" => ("a number", "put it in quotes"),
             Value::Number(_) => ("a number", ""),

@@ -1,4 +1,4 @@
-//! `campanile schedule apply` and `diff`: applies a set of files with one request, all or nothing, or shows what that
+//! `campanile schedule apply`, `put` and `diff`: applies a set of files with one request, all or nothing, or shows what that
 //! would change, as fields and as scheduled times.
 
 use std::collections::BTreeSet;
@@ -14,12 +14,13 @@ use campanile_client::{ApiRequest, Client, Error};
 use clap::Args;
 use serde_json::{Value, json};
 
-use crate::commands::changes::redact;
+use crate::commands::changes::{print_field_changes, read_current, redact};
+use crate::connection::path_of;
 use crate::connection::response::{Summary, list_in, read_as};
 use crate::importers::SOURCE_LABEL;
 use crate::input::args;
 use crate::input::files::confirm_or_fail;
-use crate::input::manifest::{Documents, ScheduleManifest, read_all};
+use crate::input::manifest::{Documents, ScheduleManifest, VERSION_FIELDS, read_all};
 use crate::terminal::error::{CliError, ExitStatus};
 use crate::terminal::format::{escape_control, joined, plural, shown};
 use crate::terminal::io::Io;
@@ -33,17 +34,21 @@ pub(crate) struct ApplyArgs {
     /// File, or directory whose .yaml, .yml, .json and .jsonl files are read in name order; `-` reads standard input
     /// (repeatable)
     #[arg(short, long = "file", value_name = "FILE|DIR", required = true)]
-    pub(super) files: Vec<PathBuf>,
-    /// Delete schedules that have the label of --label but are not in the files
+    files: Vec<PathBuf>,
+    /// Delete what the set of --label has declared and the files lack: schedules, calendars, queues, quotas and channels
     #[arg(long, requires = "label")]
     prune: bool,
-    /// Label to prune by; every schedule in the files must have it
+    /// Label that names the set to prune; every schedule in the files gets it
     #[arg(short, long, value_name = "KEY=VALUE", value_parser = args::pair, requires = "prune")]
-    pub(super) label: Option<(String, String)>,
+    label: Option<(String, String)>,
 }
 
-/// Maximum number of names listed in one message.
-const MAX_NAMED: usize = 3;
+impl ApplyArgs {
+    pub(super) const fn without_prune(files: Vec<PathBuf>) -> Self {
+        Self { files, prune: false, label: None }
+    }
+}
+
 /// The request timeout grows with the size of the set: by 45 s for 10,000 schedules of 300 bytes.
 const TIME_PER_BYTE: Duration = Duration::from_micros(15);
 
@@ -55,12 +60,14 @@ const GREEN: &str = "32";
 const YELLOW: &str = "33";
 
 /// Options of `schedule apply`.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug)]
 pub(super) struct Mode {
     /// Print the changes without applying them.
     pub(super) dry_run: bool,
     /// Delete many schedules without asking.
     pub(super) yes: bool,
+    /// The entity tag that the only schedule of the set must still have.
+    pub(super) if_match: Option<String>,
 }
 
 /// The schedules to apply, and the label to prune by.
@@ -71,34 +78,25 @@ struct ScheduleSet {
 
 impl ScheduleSet {
     /// Reads the schedules from files and directories.
-    fn read(io: &mut Io<'_>, files: &[PathBuf], prune: Option<(String, String)>) -> Result<Self, CliError> {
-        let set = Self { documents: read_all(io, files)?, prune };
-        set.check_label()?;
-        Ok(set)
+    fn read(io: &mut Io<'_>, args: ApplyArgs) -> Result<Self, CliError> {
+        Ok(Self { documents: read_all(io, &args.files)?, prune: args.label })
     }
 
-    /// Fails if a schedule lacks the prune label. It would stay in the cluster after its file is deleted.
-    fn check_label(&self) -> Result<(), CliError> {
-        let Some((key, value)) = &self.prune else { return Ok(()) };
-        let has_label =
-            |document: &&ScheduleManifest| document.body["labels"][key.as_str()] == value.as_str();
-        let without: Vec<&ScheduleManifest> =
-            self.documents.schedules.iter().filter(|document| !has_label(document)).collect();
-        let names: Vec<&str> =
-            without.iter().take(MAX_NAMED).map(|document| document.name.as_str()).collect();
-        let more = without.len() - names.len();
-        let more = if more > 0 { format!(" and {more} more") } else { String::new() };
-        match without.len() {
-            0 => Ok(()),
-            count => Err(CliError::usage(
-                format!(
-                    "{count} of {} schedules do not have the label {key}={value}: {}{more}",
-                    self.documents.schedules.len(),
-                    names.join(", ")
-                ),
-                "--prune needs the label on every schedule of the files",
-            )),
+    /// Makes the only schedule a copy of the revision that has this entity tag. The node then refuses to undo a later one.
+    async fn require_version(&mut self, client: &Client, etag: &str) -> Result<(), CliError> {
+        let ([schedule], []) = (&mut self.documents.schedules[..], &self.documents.resources[..]) else {
+            return Err(CliError::usage("--if-match needs a single schedule, but the input has several", ""));
+        };
+        let (stored, current) = read_current(client, &path_of(&schedule.name)).await?;
+        if current.is_none_or(|current| current.trim_matches('"') != etag.trim_matches('"')) {
+            return Err(CliError::Input {
+                exit: ExitStatus::Conflict,
+                detail: format!("{} does not have the ETag {etag}, so nothing was changed", schedule.name),
+                hint: format!("read it again with `campanile schedule get {} -o wide`", schedule.name),
+            });
         }
+        VERSION_FIELDS.into_iter().for_each(|field| schedule.body[field] = stored[field].clone());
+        Ok(())
     }
 
     fn body(&self, dry_run: bool) -> String {
@@ -116,34 +114,15 @@ impl ScheduleSet {
 
 pub(super) async fn apply(
     client: &Client,
-    files: &[PathBuf],
-    prune: Option<(String, String)>,
+    args: ApplyArgs,
     mode: Mode,
     format: Format,
     io: &mut Io<'_>,
 ) -> Result<(), CliError> {
-    let set = ScheduleSet::read(io, files, prune)?;
-    apply_set(client, set, mode, format, io).await
-}
-
-/// Applies documents without pruning.
-pub(super) async fn put_all(
-    client: &Client,
-    documents: Documents,
-    dry_run: bool,
-    format: Format,
-    io: &mut Io<'_>,
-) -> Result<(), CliError> {
-    apply_set(client, ScheduleSet { documents, prune: None }, Mode { dry_run, yes: true }, format, io).await
-}
-
-async fn apply_set(
-    client: &Client,
-    set: ScheduleSet,
-    mode: Mode,
-    format: Format,
-    io: &mut Io<'_>,
-) -> Result<(), CliError> {
+    let mut set = ScheduleSet::read(io, args)?;
+    if let Some(etag) = &mode.if_match {
+        set.require_version(client, etag).await?;
+    }
     if mode.dry_run {
         let changes = fetch_changes(client, &set, io).await?;
         return print_set(io, format, &changes, Values::Redacted);
@@ -152,6 +131,10 @@ async fn apply_set(
         confirm_prune(client, &set, io).await?;
     }
     let applied = send(client, &set, false, io).await?;
+    // A field that a file leaves out returns to its default, which must not go unnoticed.
+    for (name, fields) in &read_as::<ApplyResponse>(&applied)?.fields {
+        print_field_changes(io, name, fields);
+    }
     print_applied(io, format, &applied)
 }
 
@@ -291,12 +274,11 @@ fn print_retired(io: &mut Io<'_>, applied: &ApplyResponse) -> io::Result<()> {
 /// Shows what applying the files would change. Exits with code 1 if there are changes.
 pub(super) async fn diff(
     client: &Client,
-    files: &[PathBuf],
-    prune: Option<(String, String)>,
+    args: ApplyArgs,
     format: Format,
     io: &mut Io<'_>,
 ) -> Result<(), CliError> {
-    let set = ScheduleSet::read(io, files, prune)?;
+    let set = ScheduleSet::read(io, args)?;
     let mut dry_run = fetch_changes(client, &set, io).await?;
     ignore_missing_sources(&mut dry_run);
     print_set(io, format, &dry_run, Values::Whole)?;
@@ -369,14 +351,14 @@ fn print_set(io: &mut Io<'_>, format: Format, dry_run: &Value, values: Values) -
             print_retired(io, &dry_run)?;
             print_unchanged(io, &dry_run);
             if !dry_run.unlisted.is_empty() {
-                io.message(&format!("not in the files, and never pruned: {}", joined(&dry_run.unlisted, "")));
+                io.message(&format!("declared by no set, and left alone: {}", joined(&dry_run.unlisted, "")));
             }
         }
     }
     Ok(())
 }
 
-/// Prints the changes that a `put` of one schedule would make.
+/// Prints the changes that an edit of one schedule would make.
 pub(super) fn print_dry_run(io: &mut Io<'_>, name: &str, dry_run: ScheduleDryRun) -> Result<(), CliError> {
     let ScheduleDryRun { change, fields, times, text, next, .. } = dry_run;
     print_diff(

@@ -98,8 +98,18 @@ pub(crate) fn read_valid(io: &mut Io<'_>, paths: &[PathBuf]) -> Result<Documents
 pub(super) fn run(args: &CheckArgs, format: Format, io: &mut Io<'_>) -> Result<(), CliError> {
     let (mut input, mut report) = (Input::default(), Report::default());
     for path in manifest::list_files(&[&args.files[..], &args.flagged].concat())? {
-        let text = read_text_file(io, &path)?;
-        report.errors.extend(input.add(&path, text));
+        match read_text_file(io, &path) {
+            Ok(text) => report.errors.extend(input.add(&path, text)),
+            Err(CliError::Input { detail, hint, .. }) => {
+                report.errors.push(Finding {
+                    file: manifest::file_name(&path),
+                    message: detail,
+                    hint,
+                    ..Finding::default()
+                });
+            }
+            Err(other) => return Err(other),
+        }
     }
     let count = input.origins.values().map(Vec::len).sum::<usize>();
     if count == 0 && report.errors.is_empty() {

@@ -13,6 +13,7 @@ use std::path::Path;
 
 use campanile_api::diff::ScheduleDryRun;
 use campanile_api::payload::{JsonBody, Payload};
+use campanile_api::shortest::shorten;
 use campanile_client::{ApiRequest, ApiResponse, Client, Error, Precondition};
 use campanile_core::model::definition::ScheduleName;
 use campanile_core::model::task::APPLICATION;
@@ -26,8 +27,7 @@ use tokio::process::Command;
 use super::apply;
 use super::create::print_stored;
 use super::flags::{
-    DefinitionFlags, change, check_timeout, warn_of_drift, warn_of_kept_codes, warn_of_replaced_webhook,
-    warn_of_unused_retry,
+    DefinitionFlags, change, check_timeout, warn_of_drift, warn_of_kept_codes, warn_of_unused_retry,
 };
 use crate::commands::changes;
 use crate::commands::update::retry_on_conflict;
@@ -35,7 +35,7 @@ use crate::connection::response::{Summary, read_as};
 use crate::connection::{path_of, without_nulls};
 use crate::input::args;
 use crate::input::files::{confirm, payload};
-use crate::input::manifest::{ScheduleManifest, read_text};
+use crate::input::manifest::{ScheduleManifest, VERSION_FIELDS, read_text};
 use crate::terminal::error::{CliError, ExitStatus};
 use crate::terminal::io::Io;
 use crate::terminal::ordered;
@@ -159,7 +159,6 @@ async fn edit_with_flags(
     warn_of_unused_retry(&args.flags, args.name.as_str(), &stored, io);
     warn_of_drift(&args.flags, args.name.as_str(), io);
     warn_of_kept_codes(&args.flags, args.name.as_str(), &stored, io);
-    warn_of_replaced_webhook(&args.flags, args.name.as_str(), schedule, io);
     Ok(())
 }
 
@@ -192,7 +191,9 @@ impl Edit<'_> {
         schedule: &Value,
         io: &mut Io<'_>,
     ) -> Result<Option<ChangedSchedule>, CliError> {
-        let original = ordered::yaml(&definition(schedule)?)?;
+        let mut fields = definition(schedule)?;
+        shorten(&mut fields, self.name);
+        let original = ordered::yaml(&fields)?;
         let (mut last, mut shown) = (original.clone(), with_notes(HELP, &original));
         loop {
             std::fs::write(self.path, &shown)?;
@@ -277,7 +278,10 @@ impl Edit<'_> {
 /// Returns the definition of a schedule, without unset fields and those that only responses have.
 fn definition(schedule: &Value) -> Result<Value, CliError> {
     let document = read_text(FILE, &schedule.to_string())?.pop();
-    Ok(without_nulls(document.map(|document| document.body).unwrap_or_default()))
+    let mut body = document.map(|document| document.body).unwrap_or_default();
+    // The request has the entity tag instead.
+    VERSION_FIELDS.into_iter().for_each(|field| body[field] = Value::Null);
+    Ok(without_nulls(body))
 }
 
 /// Runs the editor of the user and waits for its end.

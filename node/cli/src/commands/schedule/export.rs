@@ -1,9 +1,11 @@
-//! `campanile schedule export`: prints all that a set can contain, without the fields that only responses have.
+//! `campanile schedule export`: prints all that a set can contain, with each schedule in its shortest form.
 
 use std::collections::BTreeSet;
 
-use campanile_api::resource::Kind;
+use campanile_api::resource::{Kind, name_field, settings_in};
+use campanile_api::shortest::shorten;
 use campanile_client::{ApiRequest, Client};
+use campanile_core::model::definition::ScheduleName;
 use serde_json::{Map, Value};
 
 use crate::commands::export::require_complete;
@@ -28,8 +30,16 @@ pub(super) async fn run(
         fields.retain(|name, value| !RESPONSE_ONLY_FIELDS.contains(&name.as_str()) && !value.is_null());
     }
     let mut documents = resources(client, namespace.as_deref(), &schedules).await?;
-    documents.extend(schedules);
     require_complete(&documents, "schedule ls -o json")?;
+    require_complete(&schedules, "schedule ls -o json")?;
+    for mut schedule in schedules {
+        let [namespace, name] =
+            ["namespace", "name"].map(|field| schedule[field].as_str().unwrap_or_default());
+        if let Ok(name) = ScheduleName::new(namespace, name) {
+            shorten(&mut schedule, &name);
+        }
+        documents.push(schedule);
+    }
     match format {
         Format::Json => writeln!(io.out, "{}", ordered::json(&documents.into())?)?,
         Format::Jsonl => documents.iter().try_for_each(|document| writeln!(io.out, "{document}"))?,
@@ -61,7 +71,7 @@ async fn resources(
     }
     let is_wanted = |kind: Kind, name: &Value| match (namespace, name.as_str()) {
         (None, _) => true,
-        (Some(namespace), name) if kind.key() == "namespace" => name == Some(namespace),
+        (Some(namespace), name) if name_field(kind) == "namespace" => name == Some(namespace),
         (Some(namespace), name) => name.is_some_and(|name| {
             used.contains(&(kind, name))
                 || name.rsplit_once('.').is_some_and(|(prefix, _)| prefix == namespace)
@@ -80,16 +90,17 @@ async fn resources(
                 _ if !is_wanted(kind, name) => continue,
                 Kind::Calendar => {
                     let path = format!("/v1/calendars/{}", name.as_str().unwrap_or_default());
-                    kind.settings_of(&client.send(&ApiRequest::get(path)).await?.body)
+                    settings_in(kind, &client.send(&ApiRequest::get(path)).await?.body)
                 }
-                Kind::Queue if !item["updated_at"].is_null() => kind.settings_of(&item),
-                Kind::Quota if !kind.settings_of(&item["limits"]).is_empty() => {
-                    kind.settings_of(&item["limits"])
+                Kind::Queue if !item["updated_at"].is_null() => settings_in(kind, &item),
+                Kind::Quota if !settings_in(kind, &item["limits"]).is_empty() => {
+                    settings_in(kind, &item["limits"])
                 }
-                Kind::Notify if item["source"] == "api" => kind.settings_of(&item),
+                Kind::Notify if item["source"] == "api" => settings_in(kind, &item),
                 Kind::Queue | Kind::Quota | Kind::Notify => continue,
             };
-            let head = [("kind".to_owned(), kind.as_str().into()), (kind.key().to_owned(), name.clone())];
+            let head =
+                [("kind".to_owned(), kind.as_str().into()), (name_field(kind).to_owned(), name.clone())];
             let head = head.into_iter().filter(|(_, value): &(_, Value)| !value.is_null());
             documents.push(head.chain(settings).collect::<Map<_, _>>().into());
         }

@@ -38,7 +38,7 @@ pub(super) struct DefinitionFlags {
     /// and --anchor, the job keeps its local time of day [default for a new schedule: UTC]
     #[arg(long, alias = "timezone", value_name = "ZONE")]
     tz: Option<String>,
-    /// Run at this interval, such as 15m, aligned to --anchor or the Unix epoch (repeatable)
+    /// Run at this interval, such as 15m, aligned to --anchor, --start-at or the Unix epoch (repeatable)
     #[arg(long, value_name = "DURATION", value_parser = span)]
     every: Vec<Span>,
     /// Run once at this time, such as '2026-12-24 18:00' or +2h (repeatable)
@@ -124,13 +124,12 @@ impl DefinitionFlags {
 }
 
 /// Flags that have no effect on a ping or a backup.
-const NO_JOB: [&str; 13] = [
+const NO_JOB: [&str; 12] = [
     "command",
     "words",
     "url",
     "secret_url",
     "queue",
-    "webhook_queue",
     "handler",
     "priority",
     "worker_label",
@@ -160,15 +159,12 @@ struct TargetArgs {
     /// Secret with the URL of the webhook to call
     #[arg(long, value_name = "SECRET", value_parser = segment, conflicts_with_all = NO_WEBHOOK)]
     secret_url: Option<String>,
-    /// Queue whose workers run the job; without a command, their own handlers run it. With --url, the queue whose
-    /// limits apply to the webhook [default for workers: `default`]
-    #[arg(long, value_name = "QUEUE", value_parser = segment)]
+    /// Queue whose workers run the job; without a command, their own handlers run it. For a webhook, the queue whose
+    /// limits apply to it [default for workers: `default`]
+    #[arg(long, alias = "webhook-queue", value_name = "QUEUE", value_parser = segment)]
     queue: Option<String>,
-    /// Queue whose limits apply to the webhook; unlike --queue, it needs no --url in an edit
-    #[arg(long, value_name = "QUEUE", value_parser = segment, conflicts_with = "queue")]
-    webhook_queue: Option<String>,
     /// Take the webhook out of its queue
-    #[arg(long, conflicts_with_all = ["queue", "webhook_queue", "priority"])]
+    #[arg(long, conflicts_with_all = ["queue", "priority"])]
     no_webhook_queue: bool,
     /// Create a heartbeat monitor (dead man's switch): run nothing, and alert unless the URL from `schedule ping-url`
     /// is requested within this grace period, such as 15m
@@ -399,19 +395,6 @@ pub(super) fn warn_of_unused_retry(args: &DefinitionFlags, name: &str, stored: &
     if args.policy.retry.is_some_and(|attempts| attempts > 1) && stored["delivery"] == "at_most_once" {
         let message = "with at_most_once, a failed run is not retried; set --delivery at_least_once".into();
         print_warnings(io, name, [&Warning { code: "no_effect".into(), pointer: "/retry".into(), message }]);
-    }
-}
-
-/// Warns if `--queue` alone has replaced a webhook, because it looks as if it would limit the webhook.
-pub(super) fn warn_of_replaced_webhook(args: &DefinitionFlags, name: &str, before: &Value, io: &mut Io<'_>) {
-    let TargetArgs { queue, url, secret_url, command, words, handler, .. } = &args.target;
-    let has_no_target =
-        url.is_none() && secret_url.is_none() && command.is_none() && words.is_empty() && handler.is_none();
-    if queue.is_some() && has_no_target && before["target"]["webhook"].is_object() {
-        io.warn(&format!(
-            "{name}: workers now run the job, and its webhook is gone; to limit a webhook instead, use --webhook-queue. \
-             `campanile schedule revisions {name}` has the old definition"
-        ));
     }
 }
 

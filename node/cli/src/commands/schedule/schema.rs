@@ -3,7 +3,7 @@
 //! It is derived from the OpenAPI document, and so from the types of the API. Those describe responses too, which have
 //! every field and must tolerate new ones. A file can leave fields out and has shorthands, but an unknown field is an error.
 
-use campanile_api::resource::Kind;
+use campanile_api::resource::{Kind, name_field};
 use serde_json::{Map, Value, json};
 
 use crate::input::manifest::RESPONSE_ONLY_FIELDS;
@@ -114,10 +114,11 @@ fn schedule(components: &Value) -> Value {
 fn resource(kind: Kind, request: &Value) -> Value {
     let mut schema = request.clone();
     schema["properties"]["kind"] = json!({ "const": kind.as_str(), "description": "What the document is." });
-    schema["properties"][kind.key()] =
-        json!({ "type": "string", "description": format!("Its {}.", kind.key()) });
+    schema["properties"][name_field(kind)] =
+        json!({ "type": "string", "description": format!("Its {}.", name_field(kind)) });
     // Channels without a namespace are those of the cluster.
-    schema["required"] = if kind == Kind::Notify { json!(["kind"]) } else { json!(["kind", kind.key()]) };
+    schema["required"] =
+        if kind == Kind::Notify { json!(["kind"]) } else { json!(["kind", name_field(kind)]) };
     schema
 }
 

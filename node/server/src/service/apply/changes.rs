@@ -9,6 +9,7 @@ use campanile_core::machine::Machine;
 use campanile_core::machine::command::RequestMeta;
 use campanile_core::model::definition::{Definition, ScheduleName};
 use campanile_core::model::reply::Change;
+use campanile_core::model::resource::ResourceId;
 use campanile_core::model::schedule::Schedule;
 use campanile_core::plan::BulkWrite;
 
@@ -30,6 +31,7 @@ pub(super) struct Changes {
     /// The one-off schedules that are not created again after they have deleted themselves.
     pub(super) completed: BTreeSet<ScheduleName>,
     pub(super) prunes: Vec<Arc<Schedule>>,
+    pub(super) pruned_resources: Vec<ResourceId>,
 }
 
 impl Changes {
@@ -70,7 +72,7 @@ impl Changes {
             })
         };
         let prunes = self.prunes.iter().map(|schedule| &schedule.name).filter(carries).cloned().collect();
-        bulk_write(puts, prunes, request)
+        BulkWrite { pruned_resources: self.pruned_resources.clone(), ..bulk_write(puts, prunes, request) }
     }
 }
 
@@ -84,5 +86,5 @@ pub(super) fn bulk_write<'a>(
         puts.push((name.clone(), definition.clone()));
         renamed_from.extend(stored.filter(|it| it.name != *name).map(|it| (name.clone(), it.name.clone())));
     }
-    BulkWrite { puts, prunes, renamed_from, request }
+    BulkWrite { puts, prunes, renamed_from, pruned_resources: Vec::new(), request }
 }

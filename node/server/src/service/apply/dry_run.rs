@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use campanile_api::apply::{ApplyParams, ApplyResponse, ScheduleDiff};
-use campanile_api::diff::{Credentials, FieldChange};
+use campanile_api::diff::FieldChange;
 use campanile_api::preview::UpcomingRun;
 use campanile_core::machine::Machine;
 use campanile_core::model::definition::{Definition, ScheduleName};
@@ -51,16 +51,14 @@ impl Service {
         self: &Arc<Self>,
         params: ApplyParams,
         resources: ResourcePlan,
-        mut namespaces: NamespaceFilter,
+        namespaces: NamespaceFilter,
     ) -> Result<ApplyResponse, WriteError> {
-        let is_reader = params.credentials == Credentials::Hidden;
-        // Another token will apply what a reviewer compares, and that one may be allowed to change backups.
-        namespaces.lacks_admin &= !(is_reader && namespaces.is_all());
         let active = params.schedules.iter().filter(|(_, it)| !it.paused).map(|(name, it)| (name, &**it));
         let of_workers = self.worker_warnings(active.collect()).await;
+        let admission = self.check_set_admission(&params, &resources).await;
         let response = self.run_blocking(move |service| {
             let machine = Arc::clone(&resources.machine);
-            let valid = service.validate_set(&machine, &params, &namespaces, true);
+            let valid = service.validate_set(&resources, &params, &namespaces, true);
             Ok(valid.map(|valid| {
                 let mut preview = resources.add_to(service.preview_set(&machine, &params, valid));
                 if !preview.created.is_empty() || !preview.changed.is_empty() {
@@ -70,7 +68,10 @@ impl Service {
                 preview
             }))
         });
-        response.await?
+        // As in an apply, the errors of the definitions come first.
+        let preview = response.await??;
+        admission?;
+        Ok(preview)
     }
 
     fn preview_set(&self, before: &Machine, params: &ApplyParams, valid: ValidSet) -> ApplyResponse {

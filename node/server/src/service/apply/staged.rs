@@ -17,13 +17,13 @@ use campanile_core::machine::Machine;
 use campanile_core::machine::command::{ApplyStaged, Operation};
 use campanile_core::model::definition::ScheduleName;
 use campanile_core::model::reply::{Rejection, Reply};
+use campanile_core::primitives::format::Since;
 use campanile_core::primitives::id::{LogIndex, ScheduleUid};
 use campanile_core::primitives::time::Timestamp;
 use campanile_raft::COMMAND_LIMIT;
 
 use super::changes::{Changes, Put, bulk_write};
-use super::deployment::check_deployment;
-use super::{refuse, refused_part};
+use super::{check_conflicts, refuse, refused_part};
 use crate::cluster::handle::NotCommitted;
 use crate::service::Service;
 use crate::service::write::{Caller, PlanOutcome, PlanWrite, WriteError, rejection_error};
@@ -107,9 +107,15 @@ impl Service {
         }
         let Some(set) = set else { return self.apply_in_one_entry(caller, params, changes).await };
         self.wait_until_decided(caller, &touched).await?;
-        let command = ApplyStaged { set, prune_label: params.prune.clone(), request: caller.request() };
+        let pruned_resources = Since(changes.pruned_resources.clone());
+        let command = ApplyStaged {
+            set,
+            prune_label: params.prune.clone(),
+            pruned_resources,
+            request: caller.request(),
+        };
         let wanted = params.clone();
-        let plan: PlanWrite = Arc::new(move |_, at, machine| match check_deployment(machine, &wanted, at) {
+        let plan: PlanWrite = Arc::new(move |_, at, machine| match check_conflicts(machine, &wanted, at) {
             Ok(()) => PlanOutcome::Propose(Box::new(Operation::ApplyStaged(command.clone()))),
             Err(problem) => PlanOutcome::Refuse(problem),
         });

@@ -51,6 +51,7 @@ pub(in crate::service) fn check(
         Operation::ResumeSchedule(resume) => named(&resume.name),
         Operation::RenameSchedule(rename) => named(&rename.from),
         Operation::SetWatermark(set) => named(&set.name),
+        Operation::SetLastSuccess(set) => named(&set.name),
         Operation::CreateBackfill(backfill) => named(&backfill.name),
         Operation::Rerun(rerun) => known(rerun.firing.uid),
         Operation::Trigger(trigger) => machine

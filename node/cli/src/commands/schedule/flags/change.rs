@@ -4,12 +4,13 @@
 use campanile_api::command::DEFAULT_QUEUE;
 use campanile_api::command::service::Service;
 use campanile_api::definition::ScheduleDefinition;
-use campanile_api::edit;
 use campanile_api::merge_patch::merge;
-use campanile_api::policy::{CatchUpFields, RetryFields, RetryOnCodes};
+use campanile_api::payload::JsonBody;
+use campanile_api::policy::CatchUpFields;
 use campanile_api::time::DurationText;
 use campanile_api::time::Rfc3339;
-use campanile_core::model::definition::{CatchUp, RetryOn, RetryPolicy, ScheduleName};
+use campanile_api::{edit, parse_definition};
+use campanile_core::model::definition::{CatchUp, ScheduleName};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
@@ -52,30 +53,45 @@ pub(crate) fn apply(
     mut definition: Value,
 ) -> Result<Value, CliError> {
     let kind = changed_kind(&flags.target, &definition["target"])?.to_owned();
+    // --tz is also the zone of the exclusions. They keep it if a flag leaves only specs without a zone, such as --every.
+    let exclusions = definition["exclude"].clone();
     edit::prepare(&mut definition, name, flags.policy.preset.is_some());
+    definition["exclude"] = exclusions;
     // A response has the key inside a queue target. Beside the target, a flag can replace it, and it outlives the target.
     if let Some(key) = definition.pointer_mut("/target/queue/concurrency_key").map(Value::take) {
         replace_fields(&mut definition, json!({ "concurrency_key": key }));
     }
-    let usual_codes = json!(RetryOnCodes::from(&RetryOn::default()));
-    let has_chosen_retries = definition["retry_on"] != usual_codes
-        || definition["retry"] != json!(RetryFields::from(&RetryPolicy::default()));
+    if kind == PING {
+        definition["preset"] = Value::Null;
+    }
+    state_time_zones(&mut definition);
     set_fields(flags, &kind, &mut definition);
-    // As in `schedule create`, --retry covers every failure, unless the user has chosen otherwise.
-    if flags.policy.retry.is_some() && flags.policy.retry_on.is_none() && !has_chosen_retries {
-        definition["retry_on"] = "any".into();
-    }
     check_times(flags, &definition)?;
-    // A job that moves to workers has no exit codes yet, and gets those of `schedule create`. The node would choose
-    // `any`, because the definition has `retry`.
-    if definition["retry_on"].is_null()
-        && definition["retry"].is_object()
-        && flags.policy.retry.is_none()
-        && [COMMAND, QUEUE].contains(&kind.as_str())
-    {
-        definition["retry_on"] = usual_codes;
+    // The defaults that were left out are those of this release, which the node may not run yet. It reports any error.
+    let resolved = parse_definition::read(&JsonBody::from_value(definition.clone()), name);
+    Ok(resolved.map_or(definition, |resolved| json!(ScheduleDefinition::from(&resolved))))
+}
+
+/// Spells out the time zone of each spec that has one, so that --tz finds it.
+fn state_time_zones(definition: &mut Value) {
+    for (_, spec) in times_mut(definition) {
+        let has_zone = spec["cron"].is_string() || spec["rrule"].is_string();
+        if has_zone && spec["time_zone"].is_null() {
+            spec["time_zone"] = UTC.into();
+        }
     }
-    Ok(definition)
+}
+
+/// Returns the specs, the exclusions and the period of a definition, each with its field.
+fn times_mut(definition: &mut Value) -> impl Iterator<Item = (&str, &mut Value)> {
+    definition.as_object_mut().into_iter().flatten().flat_map(|(field, value)| {
+        let items = match (field.as_str(), value) {
+            ("specs" | "exclude", Value::Array(items)) => items.as_mut_slice(),
+            ("period", period) => std::slice::from_mut(period),
+            _ => &mut [],
+        };
+        items.iter_mut().map(move |item| (field.as_str(), item))
+    })
 }
 
 /// Fails if --tz or --anchor has had no effect on a definition.
@@ -147,7 +163,12 @@ fn set_times(flags: &DefinitionFlags, definition: &mut Value) {
     replace_fields(definition, fields);
     for exclusion in exclusions(flags, zone) {
         let (exclusion, old) = (given_fields(json!(exclusion)), list_in(definition, "exclude"));
-        if old.iter().all(|old| merge(old.clone(), &exclusion) != *old) {
+        // A stored exclusion leaves out the zone of its specs.
+        let is_same = |old: &Value| {
+            let in_zone = merge(json!({ "time_zone": zone, "day_match": "any" }), old);
+            merge(in_zone.clone(), &exclusion) == in_zone
+        };
+        if !old.iter().any(is_same) {
             definition["exclude"] = old.iter().cloned().chain([exclusion]).collect();
         }
     }
@@ -168,16 +189,9 @@ fn with_old_options(spec: Value, old: &[Value]) -> Value {
 
 /// Sets the time zone of all specs, and of the exclusions that had the zone of the schedule.
 fn move_to_zone(definition: &mut Value, old_zone: &str, zone: &str) {
-    for (field, value) in definition.as_object_mut().into_iter().flatten() {
-        let items = match (field.as_str(), value) {
-            ("specs" | "exclude", Value::Array(items)) => items.as_mut_slice(),
-            ("period", period) => std::slice::from_mut(period),
-            _ => continue,
-        };
-        for item in items {
-            if item["time_zone"].as_str().is_some_and(|own| field != "exclude" || own == old_zone) {
-                item["time_zone"] = zone.into();
-            }
+    for (field, item) in times_mut(definition) {
+        if item["time_zone"].as_str().is_some_and(|own| field != "exclude" || own == old_zone) {
+            item["time_zone"] = zone.into();
         }
     }
 }
@@ -215,7 +229,7 @@ fn changed_kind<'a>(flags: &TargetArgs, old: &'a Value) -> Result<&'a str, CliEr
         .and_then(|kinds| kinds.iter().find(|(_, fields)| fields.is_object()))
         .ok_or_else(|| CliError::failed("the schedule has no target", ""))?;
     let kind = kind_of(flags).unwrap_or(match old_kind.as_str() {
-        WEBHOOK | PING | BACKUP if flags.queue.is_some() => QUEUE,
+        PING | BACKUP if flags.queue.is_some() => QUEUE,
         old_kind => old_kind,
     });
     for (flag, kinds, _, value) in target_fields(flags, kind) {
@@ -224,10 +238,9 @@ fn changed_kind<'a>(flags: &TargetArgs, old: &'a Value) -> Result<&'a str, CliEr
             return Err(CliError::usage(detail, ""));
         }
     }
-    let has_queue =
-        flags.queue.is_some() || flags.webhook_queue.is_some() || old[WEBHOOK]["queue"].is_string();
+    let has_queue = flags.queue.is_some() || old[WEBHOOK]["queue"].is_string();
     if kind == WEBHOOK && flags.priority.is_some_and(|priority| priority != 0) && !has_queue {
-        return Err(CliError::usage("--priority needs a queue for the webhook", "add --webhook-queue QUEUE"));
+        return Err(CliError::usage("--priority needs a queue for the webhook", "add --queue QUEUE"));
     }
     Ok(kind)
 }
@@ -314,7 +327,6 @@ fn target_fields(flags: &TargetArgs, kind: &str) -> Vec<TargetField> {
         ("url", &[WEBHOOK], "url", json!(flags.url)),
         ("secret-url", &[WEBHOOK], "secret_url", json!(flags.secret_url)),
         ("queue", &[COMMAND, QUEUE, WEBHOOK], queue_field(kind), json!(flags.queue)),
-        ("webhook-queue", &[WEBHOOK], "queue", json!(flags.webhook_queue)),
         // `target` removes the field.
         ("no-webhook-queue", &[WEBHOOK], "queue", json!(flags.no_webhook_queue.then_some(""))),
         ("ping", &[PING], "grace", json!(flags.ping.map(DurationText))),

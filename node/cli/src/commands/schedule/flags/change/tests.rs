@@ -44,7 +44,7 @@ const FLAGS: &str = "\
 --secret-url hook | @/secret_url @/url | @/url
 --queue new | @/queue | @/run
 --queue new | @/name
---webhook-queue new | @/queue | @/url
+--queue new | @/queue | @/url
 --ping 7m | @/grace
 --backup-to /new | @/to
 --keep 9 | @/keep
@@ -70,8 +70,8 @@ const FLAGS: &str = "\
 --retry 9 | /retry/max_attempts
 --retry-on 9 | /retry_on
 --deadline 7h | /deadline
---catch-up all | /catch_up/mode
---catch-up none | /catch_up/mode
+--catch-up all | /catch_up/mode /retry/until_next
+--catch-up none | /catch_up/mode /retry/until_next
 --jitter 7s | /jitter
 --overlap allow | /overlap | /queue_limit
 --concurrency-key new | /concurrency_key
@@ -224,7 +224,7 @@ fn flags_set_the_start_of_an_interval_and_a_fixed_delay() {
 fn a_webhook_leaves_its_queue_with_its_priority_and_keeps_its_url() {
     let before = stored(json!({"specs": [], "target": {"webhook": {"url": "http://h/", "method": "PUT"}}}));
     let mut parser = parser();
-    let queued = edited(&mut parser, &before, "--webhook-queue partner --priority 3");
+    let queued = edited(&mut parser, &before, "--queue partner --priority 3");
     assert_eq!(
         queued["target"]["webhook"],
         merge(before["target"]["webhook"].clone(), &json!({"queue": "partner", "priority": 3}))
