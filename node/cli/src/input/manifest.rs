@@ -283,14 +283,18 @@ pub(crate) fn read_object(io: &mut Io<'_>, path: &Path) -> Result<Value, CliErro
 
 /// Parses a stream of JSON documents, as printed by `-o json` and `-o jsonl`, or a YAML stream.
 fn parse(text: &str) -> Result<Vec<Value>, YamlError> {
-    if text.trim_start().starts_with(['{', '['])
-        && let Ok(values) = serde_json::Deserializer::from_str(text).into_iter::<Value>().collect()
-    {
-        return json::check_keys(text)
-            .map(|()| values)
-            .map_err(|detail| YamlError { location: None, detail });
+    if !text.trim_start().starts_with(['{', '[']) {
+        return yaml::parse_values(text);
     }
-    yaml::parse_values(text)
+    let invalid = |detail| YamlError { location: None, detail };
+    match serde_json::Deserializer::from_str(text).into_iter::<Value>().collect() {
+        Ok(values) => json::check_keys(text).map(|()| values).map_err(invalid),
+        // YAML can begin with a bracket too. The parser that gets further knows what the author has meant.
+        Err(json) => yaml::parse_values(text).map_err(|yaml| match yaml.location {
+            Some(at) if at.line() < json.line() as u64 => invalid(format!("this is not valid JSON: {json}")),
+            _ => yaml,
+        }),
+    }
 }
 
 /// Refuses fields beside `items`. They look like values for all schedules, and would apply to none.
@@ -453,6 +457,7 @@ mod tests {
             ),
             (r#"{"name": "a", "target": {"command": {"run": "x", "run": "y"}}}"#, "occurs twice"),
             ("{\"name\": \"a\"}\n{\"name\": \"b\", \"name\": \"c\"}", "line 2"),
+            ("{\"name\": \"a\"}\n{\"name\": \"b\"}\n{\"name\": \"c\",}", "JSON: trailing comma at line 3"),
         ] {
             assert!(names(text).is_err_and(|error| error.contains(why)), "{text}: {:?}", names(text));
         }

@@ -7,12 +7,16 @@ use std::fmt;
 
 use serde::de::{self, Deserialize, DeserializeOwned, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::{Number, Value};
+use serde_saphyr::granit_parser::Parser;
 use serde_saphyr::{Error, Location, NonFiniteFloatPolicy, Spanned, alias_limits, budget, options};
 
 /// The maximum depth of lists and maps: that of a payload, inside of a schedule in a list.
 const MAX_DEPTH: usize = 72;
 /// The maximum number of values that aliases repeat: 30 for each of 100,000 schedules.
 const MAX_REPEATED: usize = 3_000_000;
+
+/// The prefix of the tags that YAML defines, such as `!!str`.
+const STANDARD_TAGS: &str = "tag:yaml.org,2002:";
 
 /// The error for a word such as `12e4567` or `.inf`.
 pub(crate) const INFINITE: &str = "this is too large for a number; if it is a text, put it in quotes";
@@ -93,7 +97,26 @@ fn mistake(error: &Error, text: &str) -> String {
 
 /// Parses all documents of a text.
 pub(crate) fn parse_values(text: &str) -> Result<Vec<Value>, YamlError> {
-    parse_all::<Parsed<false>>(text)?.into_iter().map(|Parsed(node)| node.into_value(text)).collect()
+    let documents = parse_all::<Parsed<false>>(text)?;
+    check_tags(text)?;
+    documents.into_iter().map(|Parsed(node)| node.into_value(text)).collect()
+}
+
+/// Refuses the tags of other tools, such as `!Ref`, and the `!` of a shell. The parser drops them, and keeps what follows.
+fn check_tags(text: &str) -> Result<(), YamlError> {
+    let events = text.contains('!').then(|| Parser::new_from_str(text).map_while(Result::ok));
+    for (event, span) in events.into_iter().flatten() {
+        if let Some(tag) = event.tag().map(ToString::to_string).filter(|tag| !tag.starts_with(STANDARD_TAGS))
+        {
+            let detail = format!(
+                "`{tag}` in line {} is a YAML tag, which means nothing here; write the value itself, and put a text that begins \
+                 with `!` in quotes",
+                span.start.line()
+            );
+            return Err(YamlError { location: None, detail });
+        }
+    }
+    Ok(())
 }
 
 enum Node {
@@ -256,6 +279,9 @@ mod tests {
             ("cron: @daily", "begins with `@` must be in quotes"),
             ("specs: []\nspecs: []", "line 2 column 1: the key \"specs\" occurs twice"),
             ("a:\n\tb: c", "use spaces"),
+            ("a: 1\nrun: ! test -e x", "`!` in line 2 is a YAML tag"),
+            ("env: {A: !Ref a}", "`!Ref` in line 1 is a YAML tag"),
+            ("a: !!str 1\nb: echo ! '!'", r#"{"a":"1","b":"echo ! '!'"}"#),
         ] {
             assert!(json(text).contains(expected), "{text}: {}", json(text));
         }
