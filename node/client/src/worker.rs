@@ -246,6 +246,14 @@ impl Worker {
         self
     }
 
+    /// Says whether the worker fails `untrusted` firings. The cluster then refuses a change that would make its jobs untrusted.
+    /// The default is false.
+    #[must_use]
+    pub fn with_privileges(mut self, is_privileged: bool) -> Self {
+        self.poller.is_privileged = is_privileged;
+        self
+    }
+
     /// Lets each lease grow with the age of its job, from 6 s to 60 s, instead of using [`Options::ttl`]. So a short job that
     /// must not overlap continues within seconds when this machine dies, and a long one still survives a long outage.
     #[must_use]

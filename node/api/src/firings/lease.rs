@@ -43,6 +43,8 @@ pub const MAX_WAIT: Span = Span::from_secs(60);
 /// The value of `Prefer` with which a worker offers to repeat a lease request, and of `Preference-Applied` in a response that
 /// asks it to.
 pub const ASK_AGAIN: &str = "ask-again";
+/// The preference of a worker that fails [`untrusted`](LeasedFiring::untrusted) firings.
+pub const PRIVILEGED: &str = "privileged";
 /// The header of a response to a worker whose name another process uses too.
 pub const SHARED_NAME: &str = "campanile-shared-name";
 /// The header with the session id of a request for leases. The response has it too, if the cluster records sessions.

@@ -45,15 +45,19 @@ pub(super) enum Program {
 }
 
 impl Program {
+    /// Returns true if a schedule can run its own command as root, or as another user.
+    pub(super) fn is_privileged(&self) -> bool {
+        matches!(self, Self::OfSchedule(users) if users.is_privileged())
+    }
+
     /// Returns why this worker refuses a command: it needs Linux, or the worker is privileged and the command was
     /// written with a token that is limited to namespaces.
     pub(super) fn refusal(&self, leased: &LeasedFiring) -> Option<String> {
         if let Some(why) = leased.command.as_ref().and_then(platform::refusal) {
             return Some(why);
         }
-        let is_privileged = matches!(self, Self::OfSchedule(users) if users.is_privileged());
         let namespace = leased.schedule.split('/').next().unwrap_or_default();
-        (leased.untrusted && is_privileged).then(|| {
+        (leased.untrusted && self.is_privileged()).then(|| {
             format!(
                 "a token that is limited to namespaces wrote this command, and this worker runs as root: \
                  start the worker with --namespace {namespace} to allow it"

@@ -110,6 +110,7 @@ fn workers(plan: &Plan) -> Result<Vec<Worker>, Error> {
     let worker = |options: &Options| {
         let worker = Worker::new(plan.client.with_timeout(plan.client.timeout()), options.clone())?;
         let worker = if plan.has_auto_ttl { worker.with_auto_ttl() } else { worker };
+        let worker = worker.with_privileges(plan.settings.program.is_privileged());
         Ok(worker.with_namespaces(&plan.namespaces).with_permanence(plan.is_permanent))
     };
     plan.queues.iter().map(worker).collect()

@@ -23,7 +23,7 @@ use crate::request::RequestBody;
 use crate::retry::Backoff;
 use crate::{ApiRequest, ApiResponse, Client, Error};
 use campanile_api::lease::{
-    ASK_AGAIN, LeaseRequest, LeasedFiring, MAX_HANDLERS, MAX_LEASES, SESSION, SHARED_NAME,
+    ASK_AGAIN, LeaseRequest, LeasedFiring, MAX_HANDLERS, MAX_LEASES, PRIVILEGED, SESSION, SHARED_NAME,
 };
 use campanile_api::time::DurationText;
 
@@ -62,6 +62,7 @@ pub(super) struct Poller {
     pub(super) handlers: Vec<String>,
     pub(super) contact: Contact,
     pub(super) is_permanent: bool,
+    pub(super) is_privileged: bool,
     pub(super) has_auto_ttl: bool,
     pub(super) user_agent: Option<&'static str>,
     process_id: String,
@@ -115,6 +116,7 @@ impl Poller {
             handlers: Vec::new(),
             contact: Contact::default(),
             is_permanent: false,
+            is_privileged: false,
             has_auto_ttl: false,
             shares_name: AtomicBool::new(false),
             user_agent: None,
@@ -309,7 +311,8 @@ impl Poller {
         call.user_agent = self.user_agent;
         let own = self.own_namespaces.lock().first().cloned();
         let owned = if own.is_some() { "include-owned, " } else { "" };
-        call.prefer = Some(format!("{owned}{ASK_AGAIN}, process={}", self.process_id));
+        let privileged = if self.is_privileged { format!("{PRIVILEGED}, ") } else { String::new() };
+        call.prefer = Some(format!("{owned}{privileged}{ASK_AGAIN}, process={}", self.process_id));
         call.session = Some(self.session.id()).filter(|id| !id.is_empty());
         let namespaces = self.namespaces.iter().chain(own.iter().flatten());
         let mut call = namespaces.fold(call, |call, namespace| call.query("namespace", namespace));

@@ -178,6 +178,9 @@ pub(crate) struct Announcement {
     pub(crate) namespaces: Namespaces,
     #[serde(default, skip_serializing_if = "Not::not")]
     pub(crate) is_permanent: bool,
+    /// It fails the jobs of a team unless it names their namespace, even if its queue admits them.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub(crate) is_privileged: bool,
     /// Its namespaces are those of an application, so it also takes the schedules that call its tasks.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub(crate) is_application: bool,

@@ -12,7 +12,8 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use axum::response::Response;
 use campanile_api::lease::{
     ASK_AGAIN, HeartbeatResponse, HeartbeatWithCheckpoint, LeaseRequest, LeasedFiring, MAX_HANDLERS,
-    MAX_WAIT, SESSION, SHARED_NAME, STARTING, SessionLeases, SettleResponse, SettleWithStart, WithHandlers,
+    MAX_WAIT, PRIVILEGED, SESSION, SHARED_NAME, STARTING, SessionLeases, SettleResponse, SettleWithStart,
+    WithHandlers,
 };
 use campanile_api::lease_batch::{SettleBatch, SettleBatchResult};
 use campanile_api::lease_id::LeaseId;
@@ -60,7 +61,8 @@ const MAX_WORKER_BODY: usize = 256 * 1024;
             With `ask-again`, a request that has waited for more than half a second gets no leases, because its worker may \
             have died since. When work arrives, the response is empty and has `Preference-Applied: ask-again`, and the worker \
             must send a new request immediately. `process=ID` is a random id of the process, with which the cluster notices \
-            two processes that use one name."),
+            two processes that use one name. With `privileged`, the worker says that it fails `untrusted` firings, so that \
+            the cluster refuses a change that would make its jobs untrusted."),
         ("Campanile-Session" = Option<String>, Header, description = "A random id, under which the worker can list its leases. \
             The response has the same header, with the value `true`, if the cluster records sessions."),
         ("Idempotency-Key" = Option<String>, Header, description = "Repeat a request with the same key if its \
@@ -236,6 +238,7 @@ fn worker_options(
             namespaces,
             owned_in,
             is_permanent,
+            is_privileged: preference(headers, PRIVILEGED).is_some(),
             handlers: Vec::new(),
             asks_again,
             process,

@@ -9,10 +9,10 @@ use std::sync::Arc;
 use campanile_api::problem::{Code, FieldError, Problem};
 use campanile_core::machine::Machine;
 use campanile_core::model::definition::Definition;
-use campanile_core::model::queue::Namespaces;
 use campanile_core::query::worker::admits;
 
 use super::Service;
+use crate::cluster::worker_registry::Announcement;
 
 /// The maximum number of jobs that a refusal names.
 const MAX_ERRORS: usize = 50;
@@ -26,6 +26,36 @@ pub(super) struct JobChange<'a> {
     pub(super) new: &'a Definition,
 }
 
+/// What lets a worker run a job, from the least to the most demanding.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Admission {
+    /// No team has written the job.
+    NotNeeded,
+    /// Its queue admits the namespace, which is enough unless the worker is privileged.
+    ByQueue,
+    /// The worker or its token must name the namespace.
+    ByWorker,
+}
+
+impl Admission {
+    fn of(machine: &Machine, definition: &Definition, queue: &str, namespace: &str) -> Self {
+        match definition.has_limited_author.0 {
+            false => Self::NotNeeded,
+            true if admits(machine, queue, namespace) => Self::ByQueue,
+            true => Self::ByWorker,
+        }
+    }
+
+    fn is_met(self, worker: &Announcement, namespace: &str) -> bool {
+        match self {
+            _ if !worker.namespaces.is_all() => worker.namespaces.includes(namespace),
+            Self::NotNeeded => true,
+            Self::ByQueue => !worker.is_privileged,
+            Self::ByWorker => false,
+        }
+    }
+}
+
 impl Service {
     /// Fails if the queue of a job has workers, of which none admits it in the state `after`, although one did `before`. A
     /// queue without workers is no reason, because they may start later.
@@ -34,30 +64,27 @@ impl Service {
         (before, after): (&Machine, &Machine),
         jobs: Vec<JobChange<'_>>,
     ) -> Result<(), Problem> {
-        let mut workers = BTreeMap::<Arc<str>, Vec<Namespaces>>::new();
+        let mut workers = BTreeMap::<Arc<str>, Vec<Announcement>>::new();
         let mut errors = Vec::new();
         for JobChange { pointer, namespace, old, new } in jobs {
-            let needs_admission = |machine: &Machine, definition: &Definition, queue: &str| {
-                definition.has_limited_author.0 && !admits(machine, queue, namespace)
-            };
             for (field, old_queue, queue) in queue_changes(old, new) {
-                let needed_it = needs_admission(before, old, &old_queue);
-                if !needs_admission(after, new, &queue) || needed_it && old_queue == queue {
+                let needed = Admission::of(before, old, &old_queue, namespace);
+                let needs = Admission::of(after, new, &queue, namespace);
+                if needs == Admission::NotNeeded || needs <= needed && old_queue == queue {
                     continue;
                 }
                 for name in [&old_queue, &queue] {
                     if !workers.contains_key(name) {
-                        workers.insert(name.clone(), self.served_namespaces(name).await);
+                        workers.insert(name.clone(), self.known_workers(name).await);
                     }
                 }
-                let takes = |served: &Namespaces, must_name: bool| {
-                    served.includes(namespace) && !(must_name && served.is_all())
-                };
-                let was_working = workers[&old_queue].iter().any(|served| takes(served, needed_it));
+                let runs =
+                    |queue, it: Admission| workers[queue].iter().any(|said| it.is_met(said, namespace));
                 let is_stopped =
-                    !workers[&queue].is_empty() && !workers[&queue].iter().any(|served| takes(served, true));
-                if was_working && is_stopped && errors.len() < MAX_ERRORS {
-                    errors.push(refusal(format!("{pointer}{field}"), namespace, &queue));
+                    runs(&old_queue, needed) && !workers[&queue].is_empty() && !runs(&queue, needs);
+                if is_stopped && errors.len() < MAX_ERRORS {
+                    let has_plain_worker = runs(&queue, Admission::ByQueue);
+                    errors.push(refusal(format!("{pointer}{field}"), namespace, &queue, has_plain_worker));
                 }
             }
         }
@@ -78,17 +105,17 @@ fn queue_changes(old: &Definition, new: &Definition) -> Vec<(String, Arc<str>, A
         .collect()
 }
 
-fn refusal(pointer: String, namespace: &str, queue: &str) -> FieldError {
-    FieldError {
-        pointer,
-        detail: format!(
-            "this change would stop the job: what a team has written needs a worker that admits {namespace}, and no worker of \
-             the queue {queue} does"
-        ),
-        hint: format!(
-            "start one with `campanile worker --queue {queue} --namespace {namespace}`, or let an admin list the namespace with \
-             `campanile queue put {queue} --namespace {namespace}`, beside the others that use the queue"
-        ),
-        column: None,
+fn refusal(pointer: String, namespace: &str, queue: &str, can_queue_admit: bool) -> FieldError {
+    let mut hint = format!("start one with `campanile worker --queue {queue} --namespace {namespace}`");
+    if can_queue_admit {
+        hint = format!(
+            "{hint}, or let an admin list the namespace with `campanile queue put {queue} --namespace {namespace}`, beside the others \
+             that use the queue"
+        );
     }
+    let detail = format!(
+        "this change would stop the job: what a team has written needs a worker that admits {namespace}, and no worker of the \
+         queue {queue} does"
+    );
+    FieldError { pointer, detail, hint, column: None }
 }

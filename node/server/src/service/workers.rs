@@ -45,6 +45,8 @@ pub struct WorkerOptions {
     pub owned_in: Option<Namespaces>,
     /// Whether its absence is reported.
     pub is_permanent: bool,
+    /// Whether it fails the jobs of a team unless it names their namespace.
+    pub is_privileged: bool,
     /// Its functions, sorted. Empty if it takes all firings.
     pub handlers: Vec<Box<str>>,
     /// Whether it repeats a request immediately when it is told that there is work.
@@ -64,6 +66,7 @@ impl WorkerOptions {
             labels: worker_labels(request),
             namespaces: self.namespaces.clone(),
             is_permanent: self.is_permanent,
+            is_privileged: self.is_privileged,
             is_application: self.owned_in.is_some(),
             owned_in: self.owned_in.clone().unwrap_or_default(),
             functions,
@@ -184,28 +187,28 @@ impl Service {
         }
         let mut warnings = self.unserved_queues(others).await;
         for (queue, namespace) in unadmitted.into_iter().take(MAX_CHECKED_QUEUES) {
-            let served = self.served_namespaces(queue).await;
-            if !served.iter().any(|served| !served.is_all() && served.includes(namespace)) {
+            let known = self.known_workers(queue).await;
+            if !known.iter().any(|said| !said.namespaces.is_all() && said.namespaces.includes(namespace)) {
                 warnings.push(lint::warning("not_admitted", "", describe_admission(namespace, queue)));
             }
         }
         warnings
     }
 
-    /// Returns the namespaces that each known worker of a queue serves. A node that hangs must not delay a write, so its
-    /// ephemeral workers can be missing.
-    pub(super) async fn served_namespaces(&self, queue: &Arc<str>) -> Vec<Namespaces> {
+    /// Returns what each known worker of a queue has said. A node that hangs must not delay a write, so its ephemeral workers can
+    /// be missing.
+    pub(super) async fn known_workers(&self, queue: &Arc<str>) -> Vec<Announcement> {
         let query = WorkerQuery { queue: Some(queue.clone()), limit: MAX_WORKERS, ..WorkerQuery::default() };
-        let present = self
-            .workers
-            .find_within(&query, QUEUE_CHECK_TIMEOUT)
-            .await
-            .into_iter()
-            .filter(|seen| !seen.said.has_left);
-        let machine = self.cluster.state();
-        let permanent =
-            machine.roster().workers_in(queue).map(|(_, worker)| worker.profile.namespaces.clone());
-        present.map(|seen| seen.said.namespaces).chain(permanent).collect()
+        let seen = self.workers.find_within(&query, QUEUE_CHECK_TIMEOUT).await;
+        let mut known: BTreeMap<WorkerKey, Announcement> =
+            seen.into_iter().filter(|seen| !seen.said.has_left).map(|seen| (seen.key(), seen.said)).collect();
+        for (name, worker) in self.cluster.state().roster().workers_in(queue) {
+            let namespaces = worker.profile.namespaces.clone();
+            known
+                .entry((queue.clone(), name.clone()))
+                .or_insert(Announcement { namespaces, ..Announcement::default() });
+        }
+        known.into_values().collect()
     }
 
     /// Warns about queues of which the cluster knows no worker. Most often, the name is wrong.

@@ -114,6 +114,28 @@ async fn a_team_cannot_take_a_working_job_from_its_workers() {
 }
 
 #[tokio::test]
+async fn a_teams_own_queue_does_not_admit_a_job_to_a_privileged_worker() {
+    let api = Api::with_authenticator(authenticator());
+    let runs = |line: &str| {
+        set("a", &[job("dump", &json!({"target": {"command": {"run": line, "queue": "a.db"}}}))], &[])
+    };
+    let lease = async |worker: &str, prefer: &str| {
+        let headers = [("authorization", "Bearer right"), ("prefer", prefer)];
+        let body = json!({"worker": worker}).to_string();
+        assert_eq!(
+            api.send("POST", "/v1/queues/a.db/lease?permanent=true", &headers, &body).await.status,
+            200
+        );
+    };
+    apply(&api, "right", &runs("x")).await;
+    lease("root", "privileged, ask-again").await;
+    let refused = apply(&api, "write@a", &runs("y")).await;
+    assert!(refused.status == 422 && !refused.text.contains("queue put"), "{}", refused.text);
+    lease("plain", "ask-again").await;
+    assert_eq!(apply(&api, "write@a", &runs("y")).await.status, 200);
+}
+
+#[tokio::test]
 async fn a_job_that_comes_back_has_its_last_success_until_a_user_clears_it() {
     let api = Api::with_firings(1).await;
     let (path, route) = ("/v1/schedules/a/b", "/v1/schedules/a/b/last_success");
