@@ -4,6 +4,7 @@
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
+use super::MachineState;
 use crate::collections::fair_share::{Keyed, Recent, StoredTenant, TableQuota};
 use crate::model::definition::ScheduleName;
 use crate::primitives::id::{LogIndex, ScheduleUid};
@@ -40,6 +41,14 @@ pub(crate) struct DeletedSchedules {
     all: Recent<DeletedSchedule>,
     /// Derived.
     by_name: OrdMap<ScheduleName, ScheduleUid>,
+}
+
+impl MachineState {
+    /// Returns true if a deleted schedule of this name has had a success, from which a new one would continue.
+    pub fn has_succeeded_before_deletion(&self, name: &ScheduleName) -> bool {
+        let deleted = self.deleted.by_name.get(name).and_then(|uid| self.deleted.all.get(*uid));
+        deleted.is_some_and(|it| it.succeeded_for > Timestamp::EPOCH)
+    }
 }
 
 impl DeletedSchedules {

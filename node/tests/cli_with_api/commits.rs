@@ -190,7 +190,7 @@ async fn after_each_merge_the_cluster_has_what_the_commit_says() {
         }
         // Not even an admin can move a job that a team has written to workers that do not admit it.
         assert!(
-            merge.exit == ExitStatus::Done || !is_valid || merge.err.contains("would stop the job"),
+            merge.exit == ExitStatus::Done || !is_valid || merge.err.contains("would not run"),
             "{context}\n{}",
             merge.err
         );

@@ -95,7 +95,9 @@ pub fn fields(
         let is_stated = |change: &FieldChange| old.pointer(&change.pointer) != new.pointer(&change.pointer);
         // A field that only states its default changes nothing but the defaults of others.
         if changes.iter().any(is_stated) {
-            changes.retain(is_stated);
+            // A number of attempts means little without these two, and they decide whether a job can run twice.
+            let is_of_retries = |pointer: &str| pointer == "/delivery" || pointer.starts_with("/retry_on");
+            changes.retain(|change| is_stated(change) || is_of_retries(&change.pointer));
         }
     }
     // The parsed value loses excess digits and the order of keys, so payloads are also compared as text.

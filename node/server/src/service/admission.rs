@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use campanile_api::problem::{Code, FieldError, Problem};
 use campanile_core::machine::Machine;
-use campanile_core::model::definition::Definition;
+use campanile_core::model::definition::{Definition, ScheduleName};
 use campanile_core::query::worker::admits;
 
 use super::Service;
@@ -17,12 +17,12 @@ use crate::cluster::worker_registry::Announcement;
 /// The maximum number of jobs that a refusal names.
 const MAX_ERRORS: usize = 50;
 
-/// A stored schedule and what a write makes of it.
+/// A schedule and what a write makes of it.
 pub(super) struct JobChange<'a> {
     /// Where the request has the new definition.
     pub(super) pointer: String,
-    pub(super) namespace: &'a str,
-    pub(super) old: &'a Definition,
+    pub(super) name: &'a ScheduleName,
+    pub(super) old: Option<&'a Definition>,
     pub(super) new: &'a Definition,
 }
 
@@ -57,8 +57,8 @@ impl Admission {
 }
 
 impl Service {
-    /// Fails if the queue of a job has workers, of which none admits it in the state `after`, although one did `before`. A
-    /// queue without workers is no reason, because they may start later.
+    /// Fails if a write leaves a job in a queue that has workers, of which none admits it. A queue without workers is no reason, and
+    /// neither is a job that has never run, because their workers may start later.
     pub(super) async fn check_admission(
         &self,
         (before, after): (&Machine, &Machine),
@@ -66,25 +66,35 @@ impl Service {
     ) -> Result<(), Problem> {
         let mut workers = BTreeMap::<Arc<str>, Vec<Announcement>>::new();
         let mut errors = Vec::new();
-        for JobChange { pointer, namespace, old, new } in jobs {
-            for (field, old_queue, queue) in queue_changes(old, new) {
-                let needed = Admission::of(before, old, &old_queue, namespace);
-                let needs = Admission::of(after, new, &queue, namespace);
-                if needs == Admission::NotNeeded || needs <= needed && old_queue == queue {
+        for JobChange { pointer, name, old, new } in jobs {
+            if old.is_none() && !before.has_succeeded_before_deletion(name) {
+                continue;
+            }
+            let namespace = name.namespace();
+            for (field, queue) in queues_of(new) {
+                let needs = Admission::of(after, new, queue, namespace);
+                let needed = old
+                    .filter(|old| {
+                        queues_of(old)
+                            .any(|(old_field, old_queue)| (&old_field, old_queue) == (&field, queue))
+                    })
+                    .map_or(Admission::NotNeeded, |old| Admission::of(before, old, queue, namespace));
+                if needs <= needed {
                     continue;
                 }
-                for name in [&old_queue, &queue] {
-                    if !workers.contains_key(name) {
-                        workers.insert(name.clone(), self.known_workers(name).await);
-                    }
+                if !workers.contains_key(queue) {
+                    workers.insert(queue.clone(), self.known_workers(queue).await);
                 }
-                let runs =
-                    |queue, it: Admission| workers[queue].iter().any(|said| it.is_met(said, namespace));
-                let is_stopped =
-                    runs(&old_queue, needed) && !workers[&queue].is_empty() && !runs(&queue, needs);
-                if is_stopped && errors.len() < MAX_ERRORS {
-                    let has_plain_worker = runs(&queue, Admission::ByQueue);
-                    errors.push(refusal(format!("{pointer}{field}"), namespace, &queue, has_plain_worker));
+                let runs = |admission: Admission| {
+                    workers[queue].iter().any(|said| admission.is_met(said, namespace))
+                };
+                if !workers[queue].is_empty() && !runs(needs) && errors.len() < MAX_ERRORS {
+                    errors.push(refusal(
+                        format!("{pointer}{field}"),
+                        namespace,
+                        queue,
+                        runs(Admission::ByQueue),
+                    ));
                 }
             }
         }
@@ -92,17 +102,9 @@ impl Service {
     }
 }
 
-/// Returns the pointer, the old queue and the new one of each target that goes to workers in both definitions.
-fn queue_changes(old: &Definition, new: &Definition) -> Vec<(String, Arc<str>, Arc<str>)> {
-    let queues = |definition: &Definition| -> BTreeMap<String, Arc<str>> {
-        let targets = definition.targets_with_pointers();
-        targets.filter_map(|(pointer, target)| Some((pointer, target.queue()?.clone()))).collect()
-    };
-    let mut old = queues(old);
-    queues(new)
-        .into_iter()
-        .filter_map(|(pointer, queue)| Some((pointer.clone(), old.remove(&pointer)?, queue)))
-        .collect()
+/// Returns the pointer and the queue of each target that goes to workers.
+fn queues_of(definition: &Definition) -> impl Iterator<Item = (String, &Arc<str>)> {
+    definition.targets_with_pointers().filter_map(|(pointer, target)| Some((pointer, target.queue()?)))
 }
 
 fn refusal(pointer: String, namespace: &str, queue: &str, can_queue_admit: bool) -> FieldError {
@@ -114,7 +116,7 @@ fn refusal(pointer: String, namespace: &str, queue: &str, can_queue_admit: bool)
         );
     }
     let detail = format!(
-        "this change would stop the job: what a team has written needs a worker that admits {namespace}, and no worker of the \
+        "the job would not run after this change: what a team has written needs a worker that admits {namespace}, and no worker of the \
          queue {queue} does"
     );
     FieldError { pointer, detail, hint, column: None }

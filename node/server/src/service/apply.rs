@@ -92,13 +92,9 @@ impl Service {
         for (index, (name, new)) in
             params.schedules.iter().enumerate().filter(|(_, (_, it))| it.has_limited_author.0)
         {
-            let Some(old) = stored.named_now_or_before(name).or(renamed.get(name).copied()) else { continue };
-            jobs.push(JobChange {
-                pointer: format!("/schedules/{index}"),
-                namespace: name.namespace(),
-                old: &old.definition,
-                new,
-            });
+            let old =
+                stored.named_now_or_before(name).or(renamed.get(name).copied()).map(|old| &*old.definition);
+            jobs.push(JobChange { pointer: format!("/schedules/{index}"), name, old, new });
         }
         self.check_admission((stored, &resources.machine), jobs).await
     }

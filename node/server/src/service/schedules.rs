@@ -141,15 +141,8 @@ impl Service {
         definition: &mut Definition,
     ) -> Result<(), Problem> {
         definition.has_limited_author = has_limited_author(machine, user, name, definition);
-        let Some(stored) = machine.named(name).filter(|_| definition.has_limited_author.0) else {
-            return Ok(());
-        };
-        let job = JobChange {
-            pointer: String::new(),
-            namespace: name.namespace(),
-            old: &stored.definition,
-            new: definition,
-        };
+        let old = machine.named(name).map(|old| &*old.definition);
+        let job = JobChange { pointer: String::new(), name, old, new: definition };
         self.check_admission((machine, machine), vec![job]).await
     }
 

@@ -172,7 +172,7 @@ impl Service {
     /// Warns about the jobs of these schedules that no known worker would take.
     pub(crate) async fn worker_warnings(&self, schedules: Vec<(&ScheduleName, &Definition)>) -> Vec<Warning> {
         let machine = self.cluster.state();
-        let (mut unadmitted, mut others) = (BTreeSet::new(), Vec::new());
+        let (mut unadmitted, mut others) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());
         for (name, definition) in schedules {
             for target in definition.targets() {
                 let is_restricted = definition.has_limited_author.0;
@@ -180,16 +180,20 @@ impl Service {
                     .queue()
                     .filter(|queue| is_restricted && !admits(&machine, queue, name.namespace()))
                 {
-                    Some(queue) => _ = unadmitted.insert((queue, name.namespace())),
+                    Some(queue) => unadmitted.entry((queue, name.namespace())).or_default().push(name),
                     None => others.push(target),
                 }
             }
         }
         let mut warnings = self.unserved_queues(others).await;
-        for (queue, namespace) in unadmitted.into_iter().take(MAX_CHECKED_QUEUES) {
+        for ((queue, namespace), mut names) in unadmitted.into_iter().take(MAX_CHECKED_QUEUES) {
             let known = self.known_workers(queue).await;
             if !known.iter().any(|said| !said.namespaces.is_all() && said.namespaces.includes(namespace)) {
-                warnings.push(lint::warning("not_admitted", "", describe_admission(namespace, queue)));
+                names.dedup();
+                let others =
+                    if names.len() > 1 { format!(" and {} more", names.len() - 1) } else { String::new() };
+                let message = format!("{}{others}: {}", names[0], describe_admission(namespace, queue));
+                warnings.push(lint::warning("not_admitted", "", message));
             }
         }
         warnings

@@ -48,6 +48,10 @@ async fn a_resource_goes_with_its_last_set_unless_another_schedule_uses_it() {
     assert_eq!(apply(&api, "write@a", &set("two", &own, &[])).await.problem(), (403, "forbidden"));
 
     api.send_as("right", "POST", "/v1/queues/q/pause", &json!({})).await;
+    assert_eq!(
+        apply(&api, "right", &set("two", &[], &shared)).await.body["warnings"][0]["code"],
+        "stays_paused"
+    );
     assert_eq!(apply(&api, "right", &set("two", &own, &[])).await.status, 200);
     assert_eq!(get("/v1/calendars/off").await.status, 404);
     let queue = get("/v1/queues/q").await.body;
@@ -111,6 +115,35 @@ async fn a_team_cannot_take_a_working_job_from_its_workers() {
     assert_eq!(apply(&api, "right", &changed).await.status, 422, "pruning the queue would end the admission");
     lease("?namespace=a").await;
     assert_eq!(apply(&api, "right", &changed).await.status, 200);
+}
+
+#[tokio::test]
+async fn a_revert_is_refused_if_the_job_would_come_back_to_workers_that_do_not_admit_it() {
+    let api = Api::with_authenticator(authenticator());
+    let in_queue = |queue: &str| job("dump", &json!({"target": {"command": {"run": "x", "queue": queue}}}));
+    apply(&api, "right", &set("a", &[in_queue("q")], &[])).await;
+    api.send_as("right", "PUT", "/v1/schedules/a/dump/last_success", &json!({"at": "2026-01-01T00:00:00Z"}))
+        .await;
+    api.send_as("right", "POST", "/v1/queues/q/lease", &json!({"worker": "w"})).await;
+    for commit in [vec![in_queue("without-workers")], vec![]] {
+        assert_eq!(apply(&api, "write@a", &set("a", &commit, &[])).await.status, 200);
+        assert_eq!(apply(&api, "write@a", &set("a", &[in_queue("q")], &[])).await.status, 422);
+    }
+    let new = apply(&api, "write@a", &set("a", &[job("new", &json!({}))], &[])).await;
+    assert!(new.status == 200 && new.text.contains("a/new: a token for some namespaces"), "{}", new.text);
+}
+
+#[tokio::test]
+async fn a_review_of_new_retries_says_that_the_job_can_run_twice() {
+    let api = Api::leader();
+    api.post("/v1/apply", &set("a", &[job("dump", &json!({}))], &[])).await;
+    let retried = set("a", &[job("dump", &json!({"retry": {"max_attempts": 3}}))], &[]);
+    let review = api.post("/v1/apply", &merged(retried, &json!({"dry_run": true}))).await.body;
+    let fields = review["diffs"][0]["fields"].as_array().unwrap();
+    assert_eq!(
+        Vec::from_iter(fields.iter().map(|it| &it["pointer"])),
+        ["/delivery", "/retry/max_attempts", "/retry_on"]
+    );
 }
 
 #[tokio::test]

@@ -63,10 +63,7 @@ function General() {
               ["Scopes", scopes.join(", ")],
               ["Namespaces", isBound ? namespaces.join(", ") : "All"],
               ["Expires", expires && <Ago at={expires} />],
-              [
-                "Access",
-                principal === "anonymous" && "You have started this node, so you need no token.",
-              ],
+              ["Access", principal === "anonymous" && "You have started this node, so you need no token."],
             ]}
           />
         </div>

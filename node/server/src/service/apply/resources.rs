@@ -10,6 +10,7 @@ use std::sync::Arc;
 use campanile_api::apply::{ApplyParams, ApplyResponse};
 use campanile_api::calendar::CalendarNotes;
 use campanile_api::diff::Credentials;
+use campanile_api::lint;
 use campanile_api::object_reader::ValidationErrors;
 use campanile_api::problem::{Code, Problem};
 use campanile_api::resource::{Kind, Resource, ResourceChange, ResourceId, Settings, settings_of};
@@ -190,6 +191,12 @@ impl Service {
                 && settings_of(stored, id, params.credentials) != settings_of(stored, id, Credentials::Shown)
             {
                 plan.warnings.push(not_compared(&pointer));
+            }
+            let queue =
+                id.name.as_deref().filter(|_| id.kind == Kind::Queue).and_then(|name| stored.queue(name));
+            if queue.is_some_and(|queue| queue.paused.is_some()) {
+                let message = "the queue stays paused: nothing in it starts until it is resumed";
+                plan.warnings.push(lint::warning("stays_paused", &pointer, message.into()));
             }
             if change.change != "unchanged" {
                 let mut warnings = resource.warnings.clone();
