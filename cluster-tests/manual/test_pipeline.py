@@ -40,8 +40,8 @@ def main():
         assert "/max_in_flight: 9 -> 2" in lab.campanile(*drift, check=False)
 
         # The pipeline also runs from an export, which has objects that were created by hand.
-        lab.campanile("queue", "put", "billing.mail", "--max-in-flight", "1")
-        lab.campanile("schedule", "create", "billing/dun", "--every", "1h", "--command", "true", "--queue", "billing.mail")
+        lab.campanile("queue", "put", "billing.a", "--max-in-flight", "1")
+        lab.campanile("schedule", "create", "billing/dun", "--every", "1h", "--command", "x", "--queue", "billing.a")
         exported = lab.campanile("schedule", "export", "--token-file", "write.token")
         (files / "settings.yaml").unlink()
         (files / "invoice.yaml").write_text(exported)

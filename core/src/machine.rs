@@ -64,6 +64,7 @@ mod exclusion;
 mod finish;
 mod fixed_delay;
 mod follow_up;
+mod in_doubt;
 #[allow(clippy::wildcard_enum_match_arm, reason = "it has no rules of `apply`")]
 pub mod invariant;
 mod join;

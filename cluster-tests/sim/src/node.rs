@@ -44,15 +44,11 @@ use super::trace::Trace;
 
 /// The configuration of all nodes. Every notice has a recipient, unless its schedule or its namespace says otherwise.
 static CONFIG: LazyLock<Config> = LazyLock::new(|| {
-    // A development node writes a random token. On this thread, that would draw from the seed that happens to come first.
-    let load = || {
-        let folder = TempDir::new().expect("a temporary directory");
-        load_from(
-            Vec::new(),
-            &ServeArgs { dev: true, data_dir: Some(folder.path().into()), ..ServeArgs::default() },
-        )
-    };
-    let loaded = std::thread::spawn(load).join().expect("loading does not panic");
+    // A development node without a token would draw one from the seed that happens to come first.
+    let folder = TempDir::new().expect("a temporary directory");
+    std::fs::write(folder.path().join("admin.token"), "0".repeat(48)).expect("the directory is writable");
+    let args = ServeArgs { dev: true, data_dir: Some(folder.path().into()), ..ServeArgs::default() };
+    let loaded = load_from(Vec::new(), &args);
     let mut config = loaded.expect("the default configuration is valid").config;
     config.cluster.name = "simulated".into();
     config.api.public_url = Some("http://campanile.example".into());

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use super::alerts::notice;
 use super::dropped::{self, Canceller};
-use super::{ApplyContext, last_success, lifecycle, release, restore, waiting};
+use super::{ApplyContext, in_doubt, last_success, lifecycle, release, waiting};
 use crate::model::attempt::{AttemptReport, AttemptResult, Holder, MAX_STORED_TEXT, lost_contact, tail};
 use crate::model::definition::{
     Action, AfterCompletion, CatchUp, Deadline, Definition, Delivery, LEASE_WITHIN, Overlap, Policy,
@@ -185,7 +185,7 @@ fn record_end(
     } else if let (FiringResult::Cancelled, Some(earlier)) = (state, &firing.dead_letter.0) {
         // The schedule can have been renamed since.
         add_dead_letter(cx, DeadLetterRecord { schedule: name.clone(), ..DeadLetterRecord::clone(earlier) });
-    } else if state == FiringResult::Cancelled && restore::leaves_dead_letter(cx, firing) {
+    } else if state == FiringResult::Cancelled && in_doubt::leaves_dead_letter(cx, firing) {
         let letter = dead_letter(cx.state, cx.commit.at, firing, name.clone());
         add_dead_letter(cx, DeadLetterRecord { needs_repair: Since(true), ..letter });
     }

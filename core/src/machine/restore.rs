@@ -15,19 +15,19 @@
 //!
 //! A restore with a hold adds a freeze with `catch_up` for all schedules, so the hold needs no rules of its own.
 
-mod version_6;
-
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
 use super::alerts::notice;
 use super::dropped::Canceller;
+use super::in_doubt::{
+    Resolution, has_room, is_backup, is_held_back, needs_dead_letter, resolution, version_6,
+};
 use super::waiting::{self, WaitingFirings};
 use super::{ApplyContext, finish, late_report, lifecycle, maintenance, phase, settle};
 use crate::collections::fair_share::Recent;
 use crate::model::attempt::{AttemptReport, AttemptResult, Holder};
-use crate::model::definition::{Delivery, Target};
 use crate::model::event::{BY_RESTORE, Event};
 use crate::model::firing::{Firing, FiringId, FiringKind, FiringResult, MayHaveRun};
 use crate::model::idempotency::RequestMeta;
@@ -36,7 +36,7 @@ use crate::model::placement::Alternative;
 use crate::model::queue::LEASE_TTL;
 use crate::model::reply::{Rejection, Reply, SettleResult};
 use crate::model::schedule::{PAUSED_BY_RESTORE, ScheduleState};
-use crate::primitives::format::{Gate, Needs, Since};
+use crate::primitives::format::{Needs, Since};
 use crate::primitives::id::{AttemptNumber, ScheduleUid};
 use crate::primitives::time::{Span, Timestamp};
 use crate::state::late_reports::LostFiring;
@@ -65,17 +65,6 @@ pub struct ReleaseRestore {
     pub skip: bool,
     pub request: RequestMeta,
     pub needs: Needs<6>,
-}
-
-/// What becomes of a firing whose worker has not called.
-enum Resolution {
-    Run,
-    /// The operator has chosen to skip the in-doubt work.
-    Skip,
-    /// A ping for a past time can no longer arrive. A new backup would contain the restored state, and could rotate out
-    /// the file that it was restored from.
-    Cancel,
-    Unknown,
 }
 
 pub(super) fn record(cx: &mut ApplyContext<'_>, command: &RecordRestore) -> Reply {
@@ -196,28 +185,6 @@ pub(super) fn resolve_new_firings(cx: &mut ApplyContext<'_>) {
     }
 }
 
-/// Returns true if a firing waits only for room among the dead letters, and must never start.
-pub(super) fn is_held_back(cx: &ApplyContext<'_>, firing: &Firing) -> bool {
-    firing.is_on_hold.0 && firing.lease().is_none() && needs_dead_letter(cx, firing)
-}
-
-/// Returns true if a cancelled firing leaves a dead letter, because the operator has skipped it.
-pub(super) fn leaves_dead_letter(cx: &ApplyContext<'_>, firing: &Firing) -> bool {
-    needs_dead_letter(cx, firing) && is_skipped(cx, firing) && (firing.lease().is_some() || has_room(cx))
-}
-
-/// Returns true for a timer or a one-off run that the restore does not let start.
-fn needs_dead_letter(cx: &ApplyContext<'_>, firing: &Firing) -> bool {
-    let Some(gap) = cx.state.gap.as_ref().filter(|gap| gap.analysis.0.is_some()) else { return false };
-    cx.has(Gate::RestoreKeepsWork)
-        && firing.happens_once()
-        && matches!(resolution(gap, firing), Resolution::Skip | Resolution::Unknown)
-}
-
-fn has_room(cx: &ApplyContext<'_>) -> bool {
-    cx.state.dead_letters.len() < cx.quota(|sizes| sizes.dead_letters).size
-}
-
 /// Pauses a schedule, so that its firings wait and its timers stay pending. The pause also alerts the operator.
 fn hold_back(cx: &mut ApplyContext<'_>, uid: ScheduleUid) {
     if cx.state.schedule(uid).is_some_and(|schedule| !schedule.is_paused()) {
@@ -230,11 +197,6 @@ fn hold_back(cx: &mut ApplyContext<'_>, uid: ScheduleUid) {
         notice::paused_by_rule(cx, uid);
         waiting::pause(cx, uid, WaitingFirings::AUTO, "campanile");
     }
-}
-
-/// Returns true if an operator has decided that a firing gets no further attempt.
-pub(super) fn is_skipped(cx: &ApplyContext<'_>, firing: &Firing) -> bool {
-    cx.state.gap.as_ref().is_some_and(|gap| matches!(resolution(gap, firing), Resolution::Skip))
 }
 
 /// Accepts the heartbeat of an orphaned attempt, which only the lost cluster knew. Returns false for any other attempt.
@@ -297,23 +259,6 @@ pub(super) fn resolve(cx: &mut ApplyContext<'_>, id: FiringId) {
     }
 }
 
-fn resolution(gap: &Gap, firing: &Firing) -> Resolution {
-    let (may_have_run, definition) = (firing.may_have_run.0, &firing.definition);
-    if gap.analysis.0.is_none() {
-        version_6::resolution(gap, firing)
-    } else if !may_have_run.is_in_doubt(definition) {
-        Resolution::Run
-    } else if gap.skipped_by.is_some() && may_have_run == MayHaveRun::Likely {
-        Resolution::Skip
-    } else if is_backup(firing) || definition.target.ping().is_some() {
-        Resolution::Cancel
-    } else if definition.policy.delivery == Delivery::AtMostOnce {
-        Resolution::Unknown
-    } else {
-        Resolution::Run
-    }
-}
-
 /// Continues a firing with the attempt of the lost cluster. The ledger numbers attempts without gaps, so any other than
 /// the first one counts as lost, and its report as a late one.
 fn adopt(
@@ -354,10 +299,6 @@ fn cancel(cx: &mut ApplyContext<'_>, id: FiringId, canceller: Canceller<'_>) {
         finish::cancel(cx, &firing, canceller);
         lifecycle::remove_if_done(cx, id.uid);
     }
-}
-
-fn is_backup(firing: &Firing) -> bool {
-    matches!(firing.definition.target, Target::Backup(..))
 }
 
 fn unfinished(cx: &ApplyContext<'_>, selects: impl Fn(&Firing) -> bool) -> Vec<FiringId> {

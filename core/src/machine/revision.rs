@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::dropped::Canceller;
 use super::phase::{self, Wait};
-use super::{ApplyContext, exclusion, finish, release, restore, waiting};
+use super::{ApplyContext, exclusion, finish, in_doubt, release, restore, waiting};
 use crate::model::definition::{Definition, Overlap};
 use crate::model::firing::{Claim, Firing, FiringId, FiringKind, MayHaveRun, Phase};
 use crate::model::schedule::Schedule;
@@ -60,7 +60,7 @@ fn update(cx: &mut ApplyContext<'_>, mut firings: Vec<Arc<Firing>>) {
         } else if is_no_longer_excluded {
             phase::postpone(cx, id, cx.commit.at, Wait::Own);
         }
-        let is_held_back = restore::is_held_back(cx, &old);
+        let is_held_back = in_doubt::is_held_back(cx, &old);
         held_back = held_back.or(is_held_back.then_some(id.uid));
         if is_held_back
             || old.may_have_run.0 != MayHaveRun::No

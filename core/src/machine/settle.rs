@@ -6,7 +6,9 @@ use serde::{Deserialize, Serialize};
 use super::alerts::notice;
 use super::dropped::Canceller;
 use super::finish::{self, emit_attempt_ended, end_firing};
-use super::{ApplyContext, late_report, lifecycle, phase, release, replay_lock, restore, waiting, workers};
+use super::{
+    ApplyContext, in_doubt, late_report, lifecycle, phase, release, replay_lock, restore, waiting, workers,
+};
 use crate::model::attempt::{AttemptEnd, AttemptReport, AttemptResult, Holder};
 use crate::model::definition::{Delivery, Overlap, Target};
 use crate::model::event::{AfterAttempt, SkipReason};
@@ -365,7 +367,7 @@ fn next_attempt(
     if cx.state.schedule(firing.id.uid).is_none() || firing.cancel_requested_at.is_some() {
         return Err(FiringResult::Cancelled);
     }
-    if end == AttemptEnd::LeaseEnded && restore::is_skipped(cx, firing) {
+    if end == AttemptEnd::LeaseEnded && in_doubt::is_skipped(cx, firing) {
         return Err(FiringResult::Cancelled);
     }
     if is_refusal && cx.commit.at < firing.deadline() {

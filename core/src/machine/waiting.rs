@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::alerts::{missed_work, notice};
 use super::dropped::Canceller;
 use super::phase::{self, Wait};
-use super::{ApplyContext, finish, lifecycle, release, restore};
+use super::{ApplyContext, finish, in_doubt, lifecycle, release};
 use crate::model::definition::CatchUpMode;
 use crate::model::event::SkipReason;
 use crate::model::firing::{Firing, FiringId, Phase};
@@ -129,7 +129,7 @@ pub(super) fn resume(cx: &mut ApplyContext<'_>, uid: ScheduleUid) {
 pub(super) fn release_held(cx: &mut ApplyContext<'_>, uid: ScheduleUid) -> bool {
     let (now, rules) = (cx.commit.at, cx.state.start_rules());
     let held = cx.state.live_firings_of(uid).filter(|firing| firing.is_on_hold.0);
-    let firings: Vec<_> = held.filter(|firing| !restore::is_held_back(cx, firing)).cloned().collect();
+    let firings: Vec<_> = held.filter(|firing| !in_doubt::is_held_back(cx, firing)).cloned().collect();
     for held in &firings {
         if held.has_window(rules) && held.missed_at(now, rules).is_some_and(|at| at <= now) {
             finish::skip(cx, held, SkipReason::PausedGap);

@@ -23,6 +23,7 @@ use crate::recurrence::spec::{Exclusion, Spec, Window};
 pub use check::{MAX_PAYLOAD, MAX_PAYLOAD_DEPTH, ValidationError, check_payload, check_times, json_depth};
 pub use name::{NameError, ScheduleName, check_segment};
 pub use notify::{Channel, MAX_ADDRESSES, NoticeKind, NotifySettings};
+pub(crate) use policy::MIN_RETRY_PERIOD;
 pub use policy::{
     After, AfterCompletion, CatchUp, CatchUpMode, Deadline, Delivery, FAILOVER_GRACE, Jitter, LEASE_WITHIN,
     MAX_DEPENDENTS, MAX_UPSTREAM, Overlap, Policy, RetryOn, RetryPolicy, SEND_WITHIN,

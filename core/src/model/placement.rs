@@ -17,9 +17,8 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::attempt::Holder;
-use super::definition::Overlap;
+use super::definition::{MIN_RETRY_PERIOD, Overlap};
 use super::firing::Firing;
-use super::retry::MIN_RETRY_PERIOD;
 use crate::primitives::format::{FormatVersion, Gate};
 use crate::primitives::mutant::{self, Mutant};
 use crate::primitives::time::{Span, Timestamp};

@@ -1,7 +1,7 @@
 //! Delays between attempts. The jitter is derived from the firing's id, so every replica computes the same
 //! delay.
 
-use super::definition::RetryPolicy;
+use super::definition::{MIN_RETRY_PERIOD, RetryPolicy};
 use super::firing::{Firing, FiringId};
 use crate::primitives::format::{FormatVersion, ReplayGate};
 use crate::primitives::hash::mix;
@@ -11,10 +11,6 @@ use crate::primitives::time::{Span, Timestamp};
 /// The longest delay that a receiver or a worker may request before the next attempt. Longer ones are
 /// shortened to this.
 pub const MAX_RETRY_AFTER: Span = Span::from_secs(3600);
-
-/// The total backoff that `until_next` always allows. Otherwise a job that runs every few seconds would get no retry, and a
-/// failover would cost it a run.
-pub(crate) const MIN_RETRY_PERIOD: Span = Span::from_secs(15);
 
 /// With automatic retries, a run that has failed this often is reported, although its retries go on for an hour.
 pub const REPORTED_FAILURES: u32 = 5;

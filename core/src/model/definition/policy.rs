@@ -237,6 +237,10 @@ pub enum Deadline {
     Unlimited,
 }
 
+/// The total backoff that `until_next` always allows. Otherwise a job that runs every few seconds would get no retry, and a
+/// failover would cost it a run.
+pub(crate) const MIN_RETRY_PERIOD: Span = Span::from_secs(15);
+
 /// When a failed attempt is tried again. [`crate::model::retry`] computes the waits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct RetryPolicy {

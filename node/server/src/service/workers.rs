@@ -1,6 +1,6 @@
 //! Records and lists workers, and decides under which name the cluster knows one.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 

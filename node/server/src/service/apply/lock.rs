@@ -9,8 +9,8 @@ use std::sync::{Arc, Weak};
 
 use campanile_api::apply::ApplyParams;
 use campanile_core::machine::Machine;
+use campanile_raft::runtime::watch;
 use parking_lot::Mutex;
-use tokio::sync::watch;
 
 /// The names of what an apply can change: its label, its schedules and its resources.
 #[derive(Debug)]

@@ -6,11 +6,11 @@ use crate::model::definition::Delivery;
 use crate::model::firing::{Firing, FiringKind, FiringResult, Phase};
 use crate::state::recovery_window::Gap;
 
-pub(super) fn may_have_run(gap: &Gap, firing: &Firing) -> bool {
+pub(in crate::machine) fn may_have_run(gap: &Gap, firing: &Firing) -> bool {
     firing.decided.index < gap.index || firing.kind.has_own_time() && firing.id.scheduled_at <= gap.until
 }
 
-pub(super) fn may_have_followed(gap: &Gap, firing: &Firing) -> bool {
+pub(in crate::machine) fn may_have_followed(gap: &Gap, firing: &Firing) -> bool {
     let cause = firing.cause.as_ref().filter(|_| matches!(firing.kind, FiringKind::FollowUp(_)));
     cause.is_some_and(|cause| {
         gap.covers(cause.logical_time())
@@ -20,7 +20,7 @@ pub(super) fn may_have_followed(gap: &Gap, firing: &Firing) -> bool {
     })
 }
 
-pub(super) fn is_skipped_at_release(gap: &Gap, firing: &Firing) -> bool {
+pub(in crate::machine) fn is_skipped_at_release(gap: &Gap, firing: &Firing) -> bool {
     may_have_run(gap, firing)
         || matches!(firing.kind, FiringKind::FollowUp(_)) && firing.logical_time() <= gap.from
 }
