@@ -41,7 +41,8 @@ pub const fn name_field(kind: Kind) -> &'static str {
 }
 
 /// Returns the fields that a document can set.
-const fn settable_fields(kind: Kind) -> &'static [&'static str] {
+#[must_use]
+pub const fn settable_fields(kind: Kind) -> &'static [&'static str] {
     match kind {
         Kind::Calendar => &["description", "time_zone", "fallback_zone", "dates", "spans"],
         Kind::Queue => &["max_in_flight", "max_in_flight_per_key", "rate", "burst", "order", "namespaces"],

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use campanile_api::notify::{Notify, NotifyTestResponse, NotifyTestResult, Recipients};
+use campanile_api::resource::{Kind, settable_fields};
 use campanile_client::{ApiRequest, Client};
 use campanile_core::model::definition::ScheduleName;
 use clap::{ArgGroup, Args, Subcommand};
@@ -163,19 +164,7 @@ async fn put(client: &Client, args: &NotifyPutArgs, format: Format, io: &mut Io<
     })
     .await?;
     let name = whose(namespace);
-    let fields = [
-        "on",
-        "email",
-        "slack",
-        "pagerduty",
-        "webhook",
-        "webhook_secret_ref",
-        "webhook_secret_headers",
-        "secrets",
-        "after_failures",
-        "weekly_report",
-    ];
-    changes::print_replaced(io, &name, &before, &after, &fields);
+    changes::print_replaced(io, &name, &before, &after, settable_fields(Kind::Notify));
     print_typed(io, format, &after, &name, |io, now| {
         Ok(writeln!(io.out, "notification channels of {name}: {}", channels(&now))?)
     })
