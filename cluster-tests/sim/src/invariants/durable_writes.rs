@@ -111,6 +111,8 @@ fn matches_reply(call: &Call, body: &Value, logged: &LoggedReply) -> bool {
             body["uid"].as_str() == Some(&written.uid.to_string())
                 && body["revision"].as_u64().is_some_and(|revision| revision >= u64::from(written.revision.0))
         }
+        // The response repeats the time, whether it is new or not.
+        Reply::Changed(_) if call.path.ends_with("/last_success") => body.get("at").is_some(),
         Reply::Changed(was_failing) => body["dismissed"] == *was_failing,
         Reply::Deleted(_) => call.method == "DELETE",
         Reply::Setting(..) => !call.path.starts_with("/v1/schedules/"),
