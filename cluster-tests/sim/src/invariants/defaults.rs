@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use campanile_core::machine::Machine;
 use campanile_core::model::attempt::{Holder, Lease, NODE_LEASE};
 use campanile_core::model::event::{Event, SkipReason};
-use campanile_core::model::firing::Phase;
+use campanile_core::model::firing::{FiringId, Phase};
 use campanile_core::model::maintenance::MaintenanceKind;
 use campanile_core::model::schedule::Schedule;
 use campanile_core::primitives::id::ScheduleUid;
@@ -123,7 +123,8 @@ pub(super) struct FailuresSkipNothing {
     /// When the worker that is killed and cut off has last held each job for longer than any work takes.
     abandoned_at: BTreeMap<ScheduleUid, SimMillis>,
     /// When the lease of a node last ended without a report. Nothing was merged during it, so the backlog is from its faults.
-    expired_at: BTreeMap<ScheduleUid, SimMillis>,
+    /// It lasts for as long as that firing is repeated.
+    expired_at: BTreeMap<ScheduleUid, (SimMillis, FiringId)>,
 }
 
 impl FailuresSkipNothing {
@@ -132,6 +133,11 @@ impl FailuresSkipNothing {
             self.dropped.push((moment, waited, what));
         }
     }
+}
+
+/// Returns the time since a lease has expired, if a run that has waited this long can still be behind its firing.
+fn backlog_age(ago: SimMillis, waited: SimMillis, is_unfinished: bool) -> Option<SimMillis> {
+    (is_unfinished || ago <= waited + AFTERMATH).then_some(ago)
 }
 
 impl Invariant for FailuresSkipNothing {
@@ -167,7 +173,7 @@ impl Invariant for FailuresSkipNothing {
                     .and_then(|it| it.lease())
                     .is_some_and(|it| matches!(it.holder, Holder::Node(_)))
             {
-                self.expired_at.insert(firing.uid, step.seen);
+                self.expired_at.insert(firing.uid, (step.seen, firing));
             }
         }
         if self.frozen_at.is_some_and(|at| step.seen <= at + AFTERMATH) {
@@ -192,11 +198,9 @@ impl Invariant for FailuresSkipNothing {
             if let Some(job) = plain_job(step.after, uid).filter(has_worker).filter(can_keep_up) {
                 let what = format!("entry {} has dropped {at:?} of {}", step.index, job.name);
                 let waited = row.at.since(at).as_millis();
-                let since_lease = self
-                    .expired_at
-                    .get(&uid)
-                    .map(|at| step.seen - at)
-                    .filter(|ago| *ago <= waited + AFTERMATH);
+                let since_lease = self.expired_at.get(&uid).and_then(|(at, firing)| {
+                    backlog_age(step.seen - at, waited, step.before.firing(*firing).is_some())
+                });
                 let behind = since_lease.map_or(0, |ago| ago + NODE_LEASE.as_millis());
                 self.record_drop(step.seen, waited.max(behind), what);
             }
@@ -224,6 +228,14 @@ mod tests {
         let history = History { faults: vec![kill(10_000), kill(50_000)], ..History::default() };
         assert!(!is_single_failure(&history, 100_000, 90_000));
         assert!(is_single_failure(&history, 110_000, 90_000));
+    }
+
+    #[test]
+    fn an_old_expired_lease_counts_only_while_its_firing_is_unfinished() {
+        assert_eq!(
+            [true, false].map(|is_unfinished| backlog_age(142_000, 90_000, is_unfinished)),
+            [Some(142_000), None]
+        );
     }
 
     #[test]

@@ -14,7 +14,7 @@ use campanile_core::machine::Machine;
 use campanile_core::model::attempt::{AttemptResult, Holder};
 use campanile_core::model::definition::Delivery;
 use campanile_core::model::event::{AfterAttempt, Event};
-use campanile_core::model::firing::{FiringId, FiringResult};
+use campanile_core::model::firing::{FiringId, FiringKind, FiringResult};
 
 use super::clock_gain::ClockGain;
 use super::{Bounds, Findings, Invariant, definition_of};
@@ -44,7 +44,7 @@ struct Attempt {
     /// The result of its firing, if that has ended with it.
     result: Option<FiringResult>,
     is_recorded_as_unstarted: bool,
-    /// True if its dead letter is gone, which a re-run causes too, or its schedule is paused.
+    /// True if its dead letter is gone, which a re-run causes too, or cannot be run again, or its schedule is paused.
     needs_no_rerun: bool,
     /// True if a full table has dropped what the cluster needs to correct the record. The manual states that limit.
     may_be_forgotten: bool,
@@ -68,6 +68,11 @@ impl LeasedJobsStart {
             Some(result) => Err(format!("has never started, has ended as {result:?}, and was not run again")),
         }
     }
+}
+
+/// "Firings of the kind `notification` can only be discarded" (`docs/reference/delivery.md`).
+const fn can_run_again(kind: FiringKind) -> bool {
+    !matches!(kind, FiringKind::Notification(_))
 }
 
 /// Returns how many attempts without a report the full tables have dropped.
@@ -123,7 +128,8 @@ impl Invariant for LeasedJobsStart {
                     let Some(attempt) = self.attempts.get_mut(&(*firing, attempt.0)) else { continue };
                     attempt.is_recorded_as_unstarted = true;
                     attempt.result = correction.0.map(|correction| correction.to).or(attempt.result);
-                    attempt.needs_no_rerun = step.before.dead_letters().get(*firing).is_none()
+                    let letter = step.before.dead_letters().get(*firing);
+                    attempt.needs_no_rerun = letter.is_none_or(|letter| !can_run_again(letter.kind))
                         || step.before.schedule(firing.uid).is_none_or(|schedule| schedule.is_paused());
                 }
                 _ => {}
@@ -171,5 +177,22 @@ impl Invariant for LeasedJobsStart {
                 });
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_scheduled_run_that_never_started_must_run_again() {
+        let attempt = Attempt {
+            expired: Some(1),
+            result: Some(FiringResult::Failed),
+            is_recorded_as_unstarted: true,
+            needs_no_rerun: !can_run_again(FiringKind::Scheduled),
+            ..Attempt::default()
+        };
+        assert!(LeasedJobsStart::check_unstarted(&attempt).is_err());
     }
 }
