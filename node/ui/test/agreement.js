@@ -171,7 +171,7 @@ class World {
       if (this.random(2)) await this.backfill(job, this.outage.from);
     await this.advance(Date.now() - MINUTE);
     this.now = Date.now();
-    this.cluster.moveTo(this.now);
+    await this.cluster.arriveAt(this.now);
     await this.settle();
   }
 }

@@ -180,6 +180,13 @@ allow = ["127.0.0.0/8"]
     this.#writeClock(at);
   }
 
+  /** Moves the clocks, and waits until each node has noticed. A lease that is granted before that would expire with the jump. */
+  async arriveAt(at) {
+    this.moveTo(at);
+    for (const node of this.nodes.keys())
+      await waitFor("the clock of a node", async () => Date.parse((await this.get("/v1/cluster?consistency=stale", { node })).wall_clock) >= at);
+  }
+
   #writeClock(at) {
     const offset = Math.round(at - Date.now());
     writeFileSync(this.#file("clock.new"), `${offset} ${offset - (this.#start ?? offset)}`);

@@ -15,8 +15,7 @@ let clock = today;
 
 async function moveTo(hours) {
   clock = today + hours * HOUR;
-  cluster.moveTo(clock);
-  await waitFor("the clock", async () => Date.parse((await cluster.get("/v1/cluster")).wall_clock) >= clock);
+  await cluster.arriveAt(clock);
 }
 
 /** Gives a test days of its own, from 11:00. */

@@ -85,7 +85,7 @@ export async function fill(cluster, { url }) {
   await create({ "ml/train-model": { specs: cron("0 0 29 2 *"), target: command("true", { queue: "gpu" }), labels: { team: "data" } } });
   await cluster.api("POST", "/v1/schedules/ml/train-model/trigger", {});
   await pass(cluster, Date.now(), 1);
-  cluster.moveTo(Date.now());
+  await cluster.arriveAt(Date.now());
 
   await create(endless(url));
   const { description, ...definition } = schedules["billing/collect-payments"];

@@ -173,7 +173,7 @@ export async function fill(cluster) {
   await pass(0.8, 1);
   failing.add("/jobs/sync-inventory");
   await pass(0, 1);
-  cluster.moveTo(Date.now());
+  await cluster.arriveAt(Date.now());
 
   await change("billing/invoice-run", { display_name: "Invoices of the last day" });
   await put("ops/legacy-export", { specs: backup.specs, target: { ping: {} } });
