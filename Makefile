@@ -128,13 +128,13 @@ endif
 #
 # What every commit must pass, in addition to `test`. Its seeds are fixed. WITH=check adds the linters.
 test-gate: test-binaries
-	@.ci/steps "test-smoke test-short" $(if $(WITH),"$(WITH)") --then "test-failover test-dashboard test-recipes sdks"
+	@.ci/steps test-short $(if $(WITH),"$(WITH)") --then "test-failover test-dashboard test-recipes sdks"
 
 # All other tests, with new seeds. SEED_BASE repeats those of an earlier run.
 test-nightly: test-binaries
 	@export SEED_BASE=$${SEED_BASE:-$$(date +%s)}; \
 	echo "SEED_BASE=$$SEED_BASE repeats the seeds of this run"; \
-	SHORT=1 .ci/steps "test-long test-docs test-publishing" "test-computing test-slow" \
+	SHORT=1 .ci/steps "test-long test-docs test-publishing" "test-computing test-slow test-smoke" \
 		--then "test-new-seeds test-real-clock test-waiting test-dashboard-long adapters test-portable"
 
 test-binaries: test-setup optimized
