@@ -138,9 +138,10 @@ pub(super) fn await_retry(
     until: Timestamp,
     placement: Option<Box<Placement>>,
 ) {
-    let (is_own, rules) = (cx.has(ReplayGate::OwnWaits), cx.state.start_rules());
+    let (is_own, rules, now) = (cx.has(ReplayGate::OwnWaits), cx.state.start_rules(), cx.commit.at);
     cx.state.change_firing(id, |firing| {
         assert!(firing.lease().is_some(), "{id:?} ends an attempt while it is {:?}", firing.phase);
+        firing.claim.0.iter_mut().for_each(|claim| claim.ran_until = Some(now));
         (firing.last_end, firing.pending_report) = (Some(end), Since(None));
         firing.placement = Since(placement);
         wait(firing, until, is_own, rules);

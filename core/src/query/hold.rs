@@ -246,8 +246,12 @@ pub(crate) fn skip_reason(
         true => is_most(outage.from.max(run.decided.at) - run.decided.at.since(since), outage.until),
         false => is_most(outage.from, outage.until),
     };
-    let last_end =
-        || state.schedule(run.id.uid)?.newest_outcomes().find(|past| past.attempts > 0)?.ended_at();
+    // The run that has held the job last may have ended, or wait for its retry.
+    let last_end = || {
+        let ended = state.schedule(run.id.uid)?.newest_outcomes().find(|past| past.attempts > 0);
+        let retrying = state.firings_of_job(run).take(SEARCHED).filter_map(|it| it.claim.0?.ran_until);
+        retrying.chain(ended.and_then(|past| past.ended_at())).max()
+    };
     let has_started = |id| state.firing(id).is_some_and(|other| other.counted_attempts() > 0);
     match for_firing(state, run, now) {
         Some(Hold::Freeze(_)) => SkipReason::Frozen(Needs),

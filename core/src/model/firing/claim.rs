@@ -18,11 +18,13 @@ pub struct Claim {
     pub reserved_until: Option<Timestamp>,
     /// Its wait before this time was due to the failure of a node, and is no reason to merge it.
     pub excused_until: Timestamp,
+    /// When its last attempt has ended, if another one follows.
+    pub ran_until: Option<Timestamp>,
 }
 
 impl Claim {
     pub(crate) const fn at(position: Timestamp) -> Self {
-        Self { position, reserved_until: None, excused_until: Timestamp::EPOCH }
+        Self { position, reserved_until: None, excused_until: Timestamp::EPOCH, ran_until: None }
     }
 }
 
