@@ -290,6 +290,22 @@ impl Service {
         self.long_reads.try_run(work).await
     }
 
+    /// Keeps the totals of reports up to date, unless there are too many for the memory.
+    pub(crate) async fn keep_totals(self: Arc<Self>) {
+        loop {
+            tokio::time::sleep(TOTALS_INTERVAL).await;
+            let refresh = |service: &Self| {
+                service.history_store().refresh_totals(&service.cluster_handle().state(), service.now())
+            };
+            // After an error, a report counts the rows itself, and tells its user if it cannot.
+            if self.history_store().has_many_rows()
+                && self.run_blocking(refresh).await.is_ok_and(|next| next.is_break())
+            {
+                return;
+            }
+        }
+    }
+
     /// Like [`Service::run_blocking`], for reads that take milliseconds, such as a page of schedules. Does not queue
     /// behind long reads.
     pub async fn run_short_read<T: Send + 'static>(
@@ -340,6 +356,7 @@ impl Service {
     }
 }
 
+const TOTALS_INTERVAL: Duration = Duration::from_secs(60);
 const MAX_LONG_READS: usize = 2;
 const MAX_SHORT_READS: usize = 4;
 /// Maximum number of writes that are validated or planned at once. Most take less than a millisecond.

@@ -47,6 +47,10 @@ fn main() -> anyhow::Result<()> {
         .map_err(|it| anyhow!(it.detail))?;
     let week = START + WEEK..START + WEEK + WEEK;
     let context = HealthContext { state: &machine, now: week.end, grace_period: GRACE_PERIOD };
+    let started = Instant::now();
+    let next = history.refresh_totals(&machine, week.end).map_err(|problem| anyhow!(problem.detail))?;
+    ensure!(next.is_continue(), "the totals do not fit into the memory");
+    println!("in the background, after the start of a node: {:.2?}", started.elapsed());
     for which in ["first", "second", "third"] {
         let started = Instant::now();
         let report = period::report(&history, &machine, context, &week, &Selection::default());

@@ -2,7 +2,7 @@
 //!
 //! A busy week has millions of rows, so the totals of each day (in UTC) stay in memory, and a request reads only the rows
 //! that are new, and those of a day that it needs only a part of. A run belongs to the day of its scheduled time, however
-//! late it ends.
+//! late it ends. A node with a large ledger counts new rows in the background, so that no request finds many.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{ControlFlow, Range};
@@ -27,6 +27,10 @@ const DAY: Span = Span::from_secs(86_400);
 const AHEAD: Span = Span::from_secs(60);
 /// The maximum number of totals that stay in memory, which then take about 100 MB.
 const MAX_CACHED: usize = 500_000;
+/// The two periods of a weekly report.
+const KEPT: Span = Span::from_secs(14 * 86_400);
+/// A request reads this many rows in about a second, so their totals are not worth the memory.
+const FEW_ROWS: u64 = 1_500_000;
 
 /// The runs of one or more schedules in a period.
 #[derive(Debug, Clone, Default)]
@@ -105,8 +109,6 @@ pub(super) struct TotalsCache(Mutex<Option<DailyTotals>>);
 /// Counts the runs with a scheduled time in a range, row by row.
 struct DailyTotals {
     range: Range<Timestamp>,
-    /// The first log entry that is counted.
-    first_index: u64,
     /// The last row that is counted.
     after: Option<Position>,
     days: BTreeMap<Timestamp, Day>,
@@ -120,6 +122,7 @@ struct Day {
     /// The earliest and the latest scheduled time.
     earliest: Timestamp,
     latest: Timestamp,
+    first_row: Position,
     last_row: Position,
 }
 
@@ -134,16 +137,11 @@ impl HistoryStore {
         let first_day = start_of_day(range.start);
         // Held during the whole request, so that a second one finds the totals.
         let mut cache = self.totals.0.lock();
-        let usable =
-            cache.take().filter(|it| it.range.start <= first_day && it.first_index >= self.ledger.floor());
-        let cached = cache.insert(match usable {
-            Some(cached) => cached,
-            None => DailyTotals::new(self, machine, first_day..Timestamp::NEVER)?,
-        });
-        cached.read(self, machine, None)?;
+        let cached = self.update(&mut cache, machine, first_day)?;
         for (start, whole) in cached.days.range(first_day..range.end) {
             let mut part = None;
-            if !range.contains(&whole.earliest) || !range.contains(&whole.latest) {
+            let has_lost_rows = whole.first_row.index < self.ledger.floor();
+            if has_lost_rows || !range.contains(&whole.earliest) || !range.contains(&whole.latest) {
                 let wanted = range.start.max(*start)..range.end.min(*start + DAY);
                 part.insert(DailyTotals::new(self, machine, wanted)?).read(
                     self,
@@ -156,8 +154,39 @@ impl HistoryStore {
                 visit(*start, *uid, totals)?;
             }
         }
-        cache.take_if(|it| it.days.values().map(|day| day.by_schedule.len()).sum::<usize>() > MAX_CACHED);
+        cache.take_if(|it| it.is_too_large());
         Ok(())
+    }
+
+    /// Returns true if a report would take long without totals.
+    pub(crate) fn has_many_rows(&self) -> bool {
+        self.ledger.head().rows.saturating_sub(self.ledger.base().rows) > FEW_ROWS
+    }
+
+    /// Counts the new rows for the next weekly report, and forgets earlier days. Breaks if the totals do not fit. Slow.
+    pub fn refresh_totals(&self, machine: &Machine, now: Timestamp) -> Result<ControlFlow<()>, Problem> {
+        let first_day = start_of_day(now - KEPT);
+        let mut cache = self.totals.0.lock();
+        self.update(&mut cache, machine, first_day)?.forget_before(first_day);
+        Ok(cache
+            .take_if(|it| it.is_too_large())
+            .map_or(ControlFlow::Continue(()), |_| ControlFlow::Break(())))
+    }
+
+    /// Brings the totals from `first_day` on up to date.
+    fn update<'a>(
+        &self,
+        cache: &'a mut Option<DailyTotals>,
+        machine: &Machine,
+        first_day: Timestamp,
+    ) -> Result<&'a mut DailyTotals, Problem> {
+        let can_continue = |it: &DailyTotals| self.ledger.has_rows_since(it.after).unwrap_or(false);
+        let totals = match cache.take().filter(|it| it.range.start <= first_day && can_continue(it)) {
+            Some(cached) => cache.insert(cached),
+            None => cache.insert(DailyTotals::new(self, machine, first_day..Timestamp::NEVER)?),
+        };
+        totals.read(self, machine, None)?;
+        Ok(totals)
     }
 
     /// Returns the time of the oldest row, if retention has deleted earlier ones.
@@ -173,12 +202,21 @@ impl DailyTotals {
         let first_index = store.first_index_at(range.start - AHEAD)?.max(store.ledger.floor());
         Ok(Self {
             range,
-            first_index,
             after: first_index.checked_sub(1).map(Position::end_of),
             days: BTreeMap::new(),
             notifications: BTreeSet::new(),
             holds: PastHolds::new(machine, &[]),
         })
+    }
+
+    fn is_too_large(&self) -> bool {
+        self.days.values().map(|day| day.by_schedule.len()).sum::<usize>() > MAX_CACHED
+    }
+
+    fn forget_before(&mut self, first_day: Timestamp) {
+        self.range.start = first_day;
+        self.days = self.days.split_off(&first_day);
+        self.notifications.retain(|firing| firing.scheduled_at >= first_day);
     }
 
     /// Counts the rows that it has not seen, up to `last` or the end. It can continue after an error.
@@ -219,7 +257,8 @@ impl DailyTotals {
         if !self.range.contains(&at) {
             return;
         }
-        let new = || Day { by_schedule: BTreeMap::new(), earliest: at, latest: at, last_row: position };
+        let (first_row, last_row) = (position, position);
+        let new = || Day { by_schedule: BTreeMap::new(), earliest: at, latest: at, first_row, last_row };
         let day = self.days.entry(start_of_day(at)).or_insert_with(new);
         (day.earliest, day.latest, day.last_row) = (day.earliest.min(at), day.latest.max(at), position);
         let totals = day.by_schedule.entry(event.uid()).or_default();

@@ -255,6 +255,7 @@ impl NodeServices {
         let disk = runtime::spawn(essential("the disk monitor", &stop.stop, disk));
         let fitness = Arc::clone(&app.service).watch_fitness(stop.stop.clone());
         let fitness = runtime::spawn(essential("the fitness monitor", &stop.stop, fitness));
+        runtime::spawn(stop.stop.clone().run_until_cancelled_owned(Arc::clone(&app.service).keep_totals()));
         if dependencies.is_preferred_leader == Some(false) {
             let transfers = stop
                 .stop

@@ -121,6 +121,12 @@ async fn the_counts_equal_those_of_the_ledger_for_a_random_history() {
         if rng.percent(70) {
             api.log.work(if rng.percent(80) { AttemptResult::Succeeded } else { AttemptResult::Failed });
         }
+        // The node counts in the background, and forgets the days that are two weeks old by then.
+        if step % 7 == 0 {
+            let (service, later) = (&api.app.service, now + Span::from_secs(step * 2 * HOUR));
+            let next = service.history_store().refresh_totals(&service.cluster_handle().state(), later);
+            assert!(next.unwrap().is_continue());
+        }
         // Later periods continue the totals of earlier ones, or reach further back.
         if step % 15 == 0 {
             let from = start + Span::from_millis(rng.below(now.since(start).as_millis()));
