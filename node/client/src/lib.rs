@@ -94,6 +94,14 @@ pub struct Client {
     simulated_host: Option<Arc<dyn SimulatedHost>>,
 }
 
+/// The index of an endpoint, and one of the addresses of its name.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, serde::Serialize, serde::Deserialize)]
+pub struct PreferredNode {
+    endpoint: usize,
+    address: Option<std::net::IpAddr>,
+}
+
 /// What a client has learned about an endpoint.
 #[derive(Debug)]
 struct EndpointState {
@@ -210,6 +218,21 @@ impl Client {
     /// Makes the next request start with the endpoint at `index`. An index past the last one wraps around.
     pub fn set_preferred(&self, index: usize) {
         self.preferred.store(index % self.options.endpoints.len(), Ordering::Relaxed);
+    }
+
+    /// Returns the node that the next request tries first, for the client of another process.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn preferred_node(&self) -> PreferredNode {
+        let endpoint = self.preferred();
+        PreferredNode { endpoint, address: self.states[endpoint].route().address() }
+    }
+
+    /// Makes the first request go to the node that another client with the same endpoints uses. The others may be dead.
+    #[doc(hidden)]
+    pub fn begin_with(&self, node: PreferredNode) {
+        self.set_preferred(node.endpoint);
+        self.states[self.preferred()].route().begin_with(node.address);
     }
 
     /// Returns the time limit of a request, including its retries.

@@ -55,6 +55,16 @@ impl Route {
         }
     }
 
+    /// Returns the address that it tries first, if its name has been resolved.
+    pub(super) fn address(&self) -> Option<IpAddr> {
+        self.addresses.lock().first().copied()
+    }
+
+    /// Makes a route that has no connection yet begin with this address.
+    pub(super) fn begin_with(&self, address: Option<IpAddr>) {
+        *self.addresses.lock() = Vec::from_iter(address);
+    }
+
     pub(super) fn is_same(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.addresses.0, &other.addresses.0)
     }
@@ -120,5 +130,9 @@ mod tests {
         assert_eq!(route.addresses.update(&[three, one, two]), [two, three, one]);
         assert_eq!(route.addresses.update(&[one, three]), [three, one]);
         assert_eq!(firsts(&route), [one]);
+
+        let of_other_process = route.sibling();
+        of_other_process.begin_with(route.address());
+        assert_eq!(of_other_process.addresses.update(&[one, two, three]), [three, one, two]);
     }
 }

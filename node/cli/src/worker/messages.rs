@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use campanile_api::lease::LeasedFiring;
+use campanile_client::PreferredNode;
 use campanile_client::worker::Outcome;
 use campanile_client::worker::parts::{ClientSettings, Grant, JobResult};
 use campanile_process::telemetry::Log;
@@ -67,8 +68,8 @@ pub(super) struct Assignment {
     /// The times of the request and the response, by the monotonic clock of the machine.
     sent: Duration,
     received: Duration,
-    /// The index of the endpoint that the worker uses. The first one may be dead.
-    pub(super) endpoint: usize,
+    /// The node that the worker uses.
+    pub(super) node: PreferredNode,
     /// The id of the supervisor.
     pub(super) id: String,
     /// The cgroup that the supervisor creates for its command.
@@ -120,7 +121,7 @@ impl From<Outcome> for Ending {
 }
 
 impl Assignment {
-    pub(super) fn new(grant: &Grant, endpoint: usize, id: String, cgroup: Option<PathBuf>) -> Self {
+    pub(super) fn new(grant: &Grant, node: PreferredNode, id: String, cgroup: Option<PathBuf>) -> Self {
         // Read this clock first, so that a delay between the readings makes the lease look older, never younger.
         let now = monotonic();
         let reading = |at: Instant| now.saturating_sub(at.elapsed());
@@ -130,7 +131,7 @@ impl Assignment {
             has_auto_ttl: grant.has_auto_ttl,
             sent: reading(grant.sent),
             received: reading(grant.received),
-            endpoint,
+            node,
             id,
             cgroup,
         }

@@ -85,8 +85,9 @@ impl Spawner {
         let id = format!("{}{}", self.prefix, self.started.fetch_add(1, Ordering::Relaxed));
         let cgroup = self.cgroup.as_deref().map(|parent| cgroup::path(parent, &id));
         // If the supervisor has ended, its messages say why.
-        let _ =
-            channel.send(&Assignment::new(grant, self.client.preferred(), id.clone(), cgroup.clone())).await;
+        let _ = channel
+            .send(&Assignment::new(grant, self.client.preferred_node(), id.clone(), cgroup.clone()))
+            .await;
         let processes =
             CommandProcesses { id, boot_id: self.boot_id.clone(), session: 0, first: None, cgroup };
         Ok(Supervisor { channel, processes })

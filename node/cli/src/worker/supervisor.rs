@@ -159,7 +159,7 @@ struct Supervisor<'a> {
 impl<'a> Supervisor<'a> {
     fn new(prepared: Prepared, assignment: &Assignment, events: &'a Events) -> Self {
         let Prepared { settings, restores_huge_pages, client, archive, .. } = prepared;
-        client.set_preferred(assignment.endpoint);
+        client.begin_with(assignment.node);
         let archive = archive.or_else(|| {
             OutputArchive::open(settings.archive.as_deref()?)
                 .inspect_err(|error| tracing::warn!(?error, "the whole output is not archived"))
