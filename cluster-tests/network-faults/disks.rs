@@ -6,13 +6,15 @@ use std::process::Command;
 
 use campanile_cluster_tests::receiver::{Receiver, now};
 use campanile_cluster_tests::slow_disk;
+use campanile_cluster_tests::wait::wait_for;
 use reqwest::Method;
 
 use crate::failover::latest_starts;
 use crate::jobs::{GAUGE, Jobs, KINDS};
-use crate::lab::Lab;
+use crate::lab::{Lab, WITHIN};
 use crate::network::OWN_IP;
 use crate::proxy::Route;
+use crate::ticker::Ticker;
 use crate::workers::{EXCLUSIVE, Workers, create_commands};
 
 /// With one bad disk, jobs must be on time again after this many seconds.
@@ -121,6 +123,28 @@ pub(crate) async fn measure(fault: Fault, victims: Victims) -> String {
     }
     lab.verify().await;
     measured
+}
+
+/// Freezes the disk of the leader, which the worker uses too.
+pub(crate) async fn freeze_leader() -> String {
+    let (mut lab, folder) = (Lab::prepare(3).await, tempfile::tempdir().unwrap());
+    let disks = Disks::start(&mut lab, &[1], folder.path()).await;
+    let (_, endpoints) = Route::Direct.open(&lab.cluster, folder.path());
+    let ticker = Ticker::start(&lab, &endpoints, folder.path()).await;
+    lab.cluster.make_leader(1).await;
+    let former = lab.cluster.id_of(1).await;
+
+    let frozen_at = Ticker::just_before_a_run().await;
+    fs::write(&disks.freeze, "").unwrap();
+    let has_successor = async || {
+        let status = lab.cluster.api(2).get("/v1/cluster?consistency=stale").await.ok()?.body;
+        status["leader"].as_u64().is_some_and(|leader| leader != former).then(now)
+    };
+    let handover = wait_for("another leader", WITHIN, has_successor).await.since(frozen_at).as_millis();
+    let delay = ticker.longest_delay(frozen_at).await;
+    disks.heal();
+    assert!(handover <= 2_000, "the leader has handed over after {handover} ms");
+    format!("handover={:.1} command={delay:.1}", handover as f64 / 1e3)
 }
 
 /// The files that control the bad disks.

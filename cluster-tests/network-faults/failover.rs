@@ -1,5 +1,6 @@
 //! The failover matrix: one node fails while all kinds of jobs run, and the jobs report when they start.
 
+use std::net::ToSocketAddrs;
 use std::ops::Range;
 use std::process::Command;
 use std::time::Duration;
@@ -11,6 +12,7 @@ use crate::jobs::{GAUGE, Jobs, KINDS};
 use crate::lab::Lab;
 use crate::network::OWN;
 use crate::proxy::Route;
+use crate::ticker::Ticker;
 use crate::workers::{EXCLUSIVE, Workers, create_commands};
 
 /// Seconds for which the fault lasts, and for which the jobs are measured after it.
@@ -84,6 +86,29 @@ pub(crate) async fn measure(fault: Fault, victim: Victim, route: Route) -> Strin
         assert!(is_running && records.len() == 1, "{job} was stopped: {records:?}\n{}", workers.logs());
     }
     latest
+}
+
+/// Suspends the follower that a worker uses, which knows only one name with the address of each node.
+pub(crate) async fn one_name() -> String {
+    let (mut lab, folder) = (Lab::idle().await, tempfile::tempdir().unwrap());
+    let hosts = folder.path().join("hosts");
+    let lines = lab.network.hosts.iter().map(|host| format!("{} campanile.test\n", host.ip));
+    std::fs::write(&hosts, lines.collect::<String>()).unwrap();
+    // Only this scenario sees the file, because it has its own mounts.
+    assert!(Command::new("mount").arg("--bind").arg(&hosts).arg("/etc/hosts").status().unwrap().success());
+    let endpoint = lab.cluster.url(1).replace(&lab.network.hosts[0].ip.to_string(), "campanile.test");
+    let ticker = Ticker::start(&lab, &endpoint, folder.path()).await;
+    // The system sorts the addresses of a name.
+    let first = endpoint.trim_start_matches("http://").to_socket_addrs().unwrap().next().unwrap().ip();
+    let own = 1 + lab.network.hosts.iter().position(|host| host.ip == first).unwrap();
+    lab.cluster.make_leader(own % 3 + 1).await;
+
+    let suspended_at = Ticker::just_before_a_run().await;
+    lab.cluster.pause(own);
+    let delay = ticker.longest_delay(suspended_at).await;
+    lab.cluster.resume(own);
+    assert!(delay <= 2.5, "a command has started {delay} s late");
+    format!("command={delay:.1}")
 }
 
 /// What makes a cluster slow as a whole.

@@ -21,6 +21,7 @@ mod network;
 mod partitions;
 mod proxy;
 mod receivers;
+mod ticker;
 mod two_clusters;
 mod workers;
 
@@ -71,6 +72,8 @@ scenarios! {
     "loss-20" => partitions::loss(20),
     "forget-peers" => partitions::forget_connections(),
     "stop-2" => partitions::stop_leader(),
+    "frozen-disk" => disks::freeze_leader(),
+    "one-name" => failover::one_name(),
     "no-receiver-rare-jobs" => receivers::rare_jobs(),
     "second-moved-wipe" => two_clusters::moved_and_wiped(),
     "second-grown" => two_clusters::grown(),
@@ -156,7 +159,7 @@ fn main() -> ExitCode {
 fn run_in_namespace(name: &str, seed: Seed) -> bool {
     let mut command = Command::new("unshare");
     command
-        .arg("--net")
+        .args(["--net", "--mount"])
         .arg(std::env::current_exe().unwrap())
         .env(INSIDE, name)
         .env("SEED", seed.0.to_string());

@@ -43,6 +43,8 @@ pub struct Progress {
     pub write_latency: Duration,
     /// The write latency within which a quorum of the voters writes. `None` while no quorum responds.
     pub quorum_latency: Option<Duration>,
+    /// The last entry that a quorum has stored without this node. Only on the leader.
+    pub stored_by_followers: Option<LogIndex>,
     /// True if the disk of this node keeps stalling while a quorum is much faster, and for some time afterwards.
     pub is_disk_degraded: bool,
     /// The longest time that an entry has recently waited to be applied, if that has been late repeatedly. Only on the leader.

@@ -39,6 +39,9 @@ const SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
 /// watched part.
 const MAX_SAMPLE_GAP: Duration = Duration::from_secs(1);
 
+/// A leader whose followers are ahead of its disk waits only this fraction of `disk_step_down`.
+const OVERTAKEN_DIVISOR: u32 = 4;
+
 /// The factor for the timeout while consensus has not worked since the start. The last restart did not help then, so
 /// the next one can wait longer.
 const UNPROVEN_FACTOR: u32 = 10;
@@ -60,6 +63,8 @@ pub struct WatchdogState {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct WatchdogStats {
     pub disk_hangs_now: bool,
+    /// See [`WatchdogState::steps_down`].
+    pub steps_down: bool,
     /// The number of times that the disk started to hang.
     pub disk_hangs: u64,
     /// The number of leadership transfers because of a hanging disk.
@@ -103,6 +108,7 @@ impl WatchdogState {
         let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         WatchdogStats {
             disk_hangs_now: self.disk_hangs(),
+            steps_down: self.steps_down(),
             disk_hangs: count(&self.disk_hangs),
             disk_leadership_transfers: count(&self.disk_leadership_transfers),
             consensus_stops: count(&self.consensus_stops),
@@ -183,6 +189,13 @@ impl DiskMonitor {
             (false, false) => DiskHealth::Works,
         }
     }
+
+    /// Returns true if jobs wait only for this disk: a quorum has stored an entry, and the write of this node goes on.
+    fn is_overtaken(&self, stats: &LogStats, progress: &Progress) -> bool {
+        let limit = self.limits.disk_step_down.map(|limit| limit / OVERTAKEN_DIVISOR);
+        limit.is_some_and(|limit| self.writing.lasted >= limit)
+            && progress.stored_by_followers.map(|index| index.0) > stats.durable
+    }
 }
 
 /// Watches the node's own disk for a write or sync of the log that does not complete. `transfer` requests a leadership
@@ -220,22 +233,20 @@ pub(crate) async fn watch_disk<F>(
         if watchdogs.note_disk(hangs) {
             log_disk_change(hangs);
         }
-        watchdogs.set_steps_down(hangs && (transferred || progress.borrow().is_outlier()));
-        match health {
-            DiskHealth::Works => transferred = false,
-            // One request is enough: openraft then proposes nothing and sends no heartbeats, so the other
-            // nodes elect a leader.
-            DiskHealth::Hangs if transferred || !watchdogs.steps_down() => {}
-            DiskHealth::Hangs => {
-                transferred = transfer().await;
-                if transferred {
-                    watchdogs.note_transfer();
-                }
-            }
-            DiskHealth::Lost => {
-                let seconds = limits.disk_stop.unwrap_or_default().as_secs_f64();
-                return fatal
-                    .stop(format!("the disk hangs: a write to the log has not completed for {seconds} s"));
+        if health == DiskHealth::Lost {
+            let seconds = limits.disk_stop.unwrap_or_default().as_secs_f64();
+            return fatal
+                .stop(format!("the disk hangs: a write to the log has not completed for {seconds} s"));
+        }
+        transferred &= !disk.writing.lasted.is_zero();
+        let progress = *progress.borrow();
+        let is_in_the_way = progress.is_outlier() && (hangs || disk.is_overtaken(&stats, &progress));
+        watchdogs.set_steps_down(transferred || is_in_the_way);
+        // One request is enough: openraft then proposes nothing and sends no heartbeats, so the other nodes elect a leader.
+        if is_in_the_way && !transferred {
+            transferred = transfer().await;
+            if transferred {
+                watchdogs.note_transfer();
             }
         }
     }
@@ -605,6 +616,27 @@ mod tests {
         watched.pass(6).await;
         let reason = "the disk hangs: a write to the log has not completed for 30 s";
         assert_eq!(watched.fatal.reason().as_deref(), Some(reason));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_leader_steps_down_within_two_seconds_only_if_a_much_faster_quorum_is_ahead() {
+        for (stored, quorum_latency, steps_down) in
+            [(Some(1), Duration::ZERO, true), (None, Duration::ZERO, false), (Some(1), LEASE, false)]
+        {
+            let mut watched = WatchedLog::new(WatchdogLimits::default());
+            watched.progress.send_modify(|progress| {
+                progress.stored_by_followers = stored.map(campanile_core::primitives::id::LogIndex);
+                progress.quorum_latency = Some(quorum_latency);
+            });
+            watched.log.append(vec![(1, Bytes::from("entry"))], Box::new(|_| ())).unwrap();
+            watched.pass(1).await;
+            assert!(!watched.watchdogs.steps_down(), "the disk may only be slow");
+            watched.pass(1).await;
+            assert_eq!(watched.watchdogs.steps_down(), steps_down, "{stored:?}, {quorum_latency:?}");
+            watched.writer.run_once();
+            watched.pass(1).await;
+            assert!(!watched.watchdogs.steps_down());
+        }
     }
 
     #[tokio::test(start_paused = true)]

@@ -185,7 +185,7 @@ pub struct Raft {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Watchdog {
     /// If a write to the log takes this long, or writes stall for this long within twice that time, the leader hands over to a
-    /// faster node.
+    /// faster node. It waits only a quarter of this time for a write that a quorum has completed without it.
     #[serde(with = "duration")]
     pub disk_step_down: Span,
     /// If it takes this long, the node stops.

@@ -44,6 +44,7 @@ pub(crate) async fn run(inner: Weak<Inner>, writes: WriteTimer) {
         let mut progress = Progress {
             write_latency,
             quorum_latency: quorum_latency(&inner, write_latency),
+            stored_by_followers: stored_by_followers(&inner),
             is_disk_degraded: false,
             commit_delay: commits.delay(),
             slowest_commit: commits.slowest(),
@@ -63,6 +64,16 @@ fn own_log_end(inner: &Inner) -> Option<LogIndex> {
     let metrics = inner.raft.metrics();
     let metrics = metrics.borrow_watched();
     metrics.last_log_index.filter(|_| metrics.state.is_leader()).map(LogIndex)
+}
+
+fn stored_by_followers(inner: &Inner) -> Option<LogIndex> {
+    let metrics = inner.raft.metrics();
+    let metrics = metrics.borrow_watched();
+    let (members, matched) = (&metrics.membership_config, metrics.replication.as_ref()?);
+    let followers = members.voter_ids().filter(|voter| *voter != inner.node.0);
+    let mut stored: Vec<_> = followers.filter_map(|voter| Some((*matched.get(&voter)?)?.index)).collect();
+    stored.sort_unstable();
+    stored.into_iter().nth_back(members.voter_ids().count() / 2).map(LogIndex)
 }
 
 fn quorum_latency(inner: &Inner, own: Duration) -> Option<Duration> {

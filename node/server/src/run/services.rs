@@ -419,7 +419,7 @@ fn unready_reasons(
         reasons.push(no_quorum(&status));
     }
     reasons.extend(status.address_change.clone());
-    if status.watchdogs.disk_hangs_now && purpose == ReadyFor::Everything {
+    if status.watchdogs.steps_down || status.watchdogs.disk_hangs_now && purpose == ReadyFor::Everything {
         reasons.push("the disk hangs: a write to the log has not completed".to_owned());
     }
     let fitness = service.cluster_handle().fitness();
