@@ -159,9 +159,9 @@ func (s *campanile) flood(first, last int) error {
 	return s.setAllOf(schedule+"/timers", first, last, inAMonth)
 }
 
-func (s *campanile) everySecond(id int) error {
-	definition := `{"specs":[{"every":"1s"}],"target":{"queue":{"name":"q","handler":"remind"}},"payload":` + payload(id) + "}"
-	return s.onLeader("PUT", fmt.Sprintf("/v1/schedules/default/every-%d", id), definition)
+func (s *campanile) schedule(id int, cron string) error {
+	definition := `{"specs":[{"cron":"` + cron + `"}],"target":{"queue":{"name":"q","handler":"remind"}},"payload":` + payload(id) + "}"
+	return s.onLeader("PUT", fmt.Sprintf("/v1/schedules/default/job-%d", id), definition)
 }
 
 func (s *campanile) consume(ctx context.Context, received func(delivery), settled func()) {

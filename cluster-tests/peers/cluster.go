@@ -29,8 +29,8 @@ type system interface {
 	setAll(first, last int, at func(id int) time.Time) error
 	// flood is setAll of another team, for timers that never fire. The call that begins with 0 creates the team.
 	flood(first, last int) error
-	// everySecond creates a schedule that fires once a second.
-	everySecond(id int) error
+	// schedule creates a schedule with a cron expression and the default policies.
+	schedule(id int, cron string) error
 	// consume calls received for each delivery, and settled when the cluster has confirmed its end.
 	consume(ctx context.Context, received func(delivery), settled func())
 	close()

@@ -2,11 +2,9 @@ package main
 
 import (
 	"context"
-	"fmt"
 	"io"
 	"log/slog"
 	"net/http"
-	"os"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -49,18 +47,4 @@ func idleWorkers(c *cluster, report report) {
 		report("500 idle workers "+phase+" health checks: cores of all nodes", (c.cpuTime()-before)/window.Seconds())
 	}
 	report("500 idle workers: log entries", applied()-entries)
-}
-
-// cpuTime returns the CPU time of all nodes in seconds.
-func (c *cluster) cpuTime() (seconds float64) {
-	for _, process := range c.nodes {
-		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", process.Process.Pid))
-		must(err)
-		for _, field := range strings.Fields(string(stat))[13:15] {
-			ticks, err := strconv.ParseFloat(field, 64)
-			must(err)
-			seconds += ticks / 100
-		}
-	}
-	return seconds
 }

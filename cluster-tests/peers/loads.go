@@ -16,6 +16,8 @@ const (
 	workers, fetched = 8, 100
 	// How long memory can settle before it is read.
 	settling = 40 * time.Second
+	// The first field of a cron expression has the seconds.
+	everySecond = "* * * * * *"
 )
 
 // payload has about 80 bytes.
@@ -70,15 +72,41 @@ func burst(c *cluster, report report) {
 	if _, ok := c.system.(*driven); ok {
 		count, lead = 10_000, 4*time.Second
 	}
-	report("timers set a second, 64 callers", perSecond(count, func() error { return c.setEach(count+1, 2*count) }))
-	due := time.Now().Add(lead).Truncate(time.Second)
-	deliver(c, count, func(int) time.Time { return due })
-	report("due at once: delivered and settled a second", float64(count)/time.Since(due).Seconds())
+	c.withCosts(report, "a timer set", count, func() {
+		report("timers set a second, 64 callers", perSecond(count, func() error { return c.setEach(count+1, 2*count) }))
+	})
+	at := time.Now().Add(lead).Truncate(time.Second)
+	due := func(int) time.Time { return at }
+	must(c.setAll(1, count, due))
+	c.withCosts(report, "a timer delivered", count, func() {
+		deliver(c, count, due)
+		report("due at once: delivered and settled a second", float64(count)/time.Since(at).Seconds())
+	})
+}
+
+// cron creates schedules with one call each, and delivers their runs, which are due in the same second of each minute.
+func cron(c *cluster, report report) {
+	const count, lead = 20_000, 20 * time.Second
+	at := time.Now().Add(lead).Truncate(time.Second)
+	create := func(id int) error { return c.schedule(id, fmt.Sprintf("%d * * * * *", at.Second())) }
+	c.withCosts(report, "a schedule created", count, func() {
+		report("schedules created a second, 64 callers", perSecond(count, func() error { return inParallel(callers, 1, count, create) }))
+	})
+	// What the nodes do in the meantime is no cost of the runs.
+	time.Sleep(time.Until(at) - time.Second)
+	c.withCosts(report, "a cron run", count, func() {
+		delays := deliver(c, count, func(int) time.Time { return at })
+		report("20,000 cron schedules due together: delay p50, ms", quantile(delays, 0.5))
+		report("20,000 cron schedules due together: delay p99, ms", quantile(delays, 0.99))
+	})
 }
 
 // deliverSteadily delivers 500 timers in each of 5 seconds, and returns their delays.
 func deliverSteadily(c *cluster, first time.Time) []float64 {
-	return deliver(c, 2_500, func(id int) time.Time { return first.Add(time.Duration((id-1)/500) * time.Second) })
+	const count = 2_500
+	due := func(id int) time.Time { return first.Add(time.Duration((id-1)/500) * time.Second) }
+	must(c.setAll(1, count, due))
+	return deliver(c, count, due)
 }
 
 func steady(c *cluster, report report) {
@@ -110,11 +138,10 @@ func empty(c *cluster, report report) {
 	report("the same without the pages of its program, MB", median(c.memory("RssAnon"))/1e6)
 }
 
-// deliver sets timers, and waits until all are settled. It returns their delays in milliseconds.
+// deliver waits until a firing of each timer or schedule is settled. It returns their delays in milliseconds.
 func deliver(c *cluster, count int, due func(id int) time.Time) (delays []float64) {
-	must(c.setAll(1, count, due))
 	if time.Now().After(due(1)) {
-		panic("the timers were due before all were set: use a machine that is not busy")
+		panic("the firings were due before all were set up: use a machine that is not busy")
 	}
 	ctx, stop := context.WithCancel(context.Background())
 	defer stop()
@@ -130,13 +157,13 @@ func deliver(c *cluster, count int, due func(id int) time.Time) (delays []float6
 			doubled.Add(1)
 		}
 	}, func() { settled.Add(1) })
-	waitFor("all timers", func() bool {
+	waitFor("all firings", func() bool {
 		lock.Lock()
 		defer lock.Unlock()
 		return len(firings) == count && settled.Load() >= int64(count)
 	})
 	if doubled.Load() > 0 {
-		panic(fmt.Sprintf("%s fired %d timers twice", c.name(), doubled.Load()))
+		panic(fmt.Sprintf("%s fired %d times twice", c.name(), doubled.Load()))
 	}
 	return delays
 }
@@ -165,7 +192,7 @@ func suspend(c *cluster, report report) {
 // loseLeader fails the leader three times while 100 schedules fire each second, and counts the firings of 30 s after each.
 func loseLeader(c *cluster, report report, faults string, fail, repair func(node int)) {
 	const schedules, rounds, window = 100, 3, 30
-	must(inParallel(8, 1, schedules, c.everySecond))
+	must(inParallel(8, 1, schedules, func(id int) error { return c.schedule(id, everySecond) }))
 	ctx, stop := context.WithCancel(context.Background())
 	defer stop()
 	var lock sync.Mutex

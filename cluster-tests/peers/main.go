@@ -34,6 +34,7 @@ var allClients = []string{plain, goSDK, python, typeScript}
 type report func(figure string, value float64)
 
 var loads = []load{
+	{name: "cron", run: cron, clients: []string{plain}},
 	{name: "burst", run: burst, clients: allClients},
 	{name: "steady", run: steady, clients: allClients},
 	{name: "noisy", run: noisy, clients: []string{plain, goSDK}},

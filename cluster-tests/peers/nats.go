@@ -144,8 +144,8 @@ func (s *jetStream) publishAll(first, last int, message func(id int) *nats.Msg) 
 	return nil
 }
 
-func (s *jetStream) everySecond(id int) error {
-	_, err := s.client.PublishMsg(context.Background(), message(id, "* * * * * *"))
+func (s *jetStream) schedule(id int, cron string) error {
+	_, err := s.client.PublishMsg(context.Background(), message(id, cron))
 	return err
 }
 

@@ -17,7 +17,7 @@ func tenMillion(c *cluster, report report) {
 	var peak float64
 	report("failover of an empty cluster, s", killLeaders(c, &peak))
 
-	must(c.everySecond(0))
+	must(c.schedule(0, everySecond))
 	ctx, stop := context.WithCancel(context.Background())
 	var lock sync.Mutex
 	var delays []float64
