@@ -84,8 +84,8 @@ impl FiringHistory for Ledger {
 
     fn runs_with_ordinal(&self, firing: FiringId) -> Option<(Option<Box<str>>, RerunNumber)> {
         let last = FiringId { run: RerunNumber(*firing.run.all_runs().end()), ..firing };
-        let (highest, _) = self.runs_with_ordinal.range(firing..=last).next_back()?;
-        Some((self.runs_with_ordinal.get(&firing)?.clone(), highest.run))
+        let (highest, key) = self.runs_with_ordinal.range(firing..=last).next_back()?;
+        Some((key.clone(), highest.run))
     }
 
     fn cause(&self, firing: FiringId) -> Option<FiringId> {

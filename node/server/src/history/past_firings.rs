@@ -145,9 +145,6 @@ impl LedgerPast<'_> {
     }
 
     fn find_timer_runs(&self, firing: FiringId) -> Result<Option<TimerRuns>, Problem> {
-        let Some(found) = self.store.firing(self.machine, firing)? else {
-            return Ok(None);
-        };
         let mut highest = firing.run;
         for run in firing.run.all_runs().filter(|run| *run > firing.run.0) {
             if self.store.firing_entries(firing, run)?.is_empty() {
@@ -155,7 +152,9 @@ impl LedgerPast<'_> {
             }
             highest = RerunNumber(run);
         }
-        Ok(Some((found.timer.map(Into::into), highest)))
+        // A dead letter can outlast the rows of its own run, and returns if a re-run is cancelled.
+        let found = self.store.firing(self.machine, FiringId { run: highest, ..firing })?;
+        Ok(found.map(|found| (found.timer.map(Into::into), highest)))
     }
 
     fn read(

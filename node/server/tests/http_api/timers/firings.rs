@@ -195,6 +195,10 @@ async fn a_timer_runs_again_at_most_127_times_and_for_as_long_as_it_is_a_dead_le
         "{}",
         again.text
     );
+    // The dead letter returns, and a receiver must not take the next re-run for a duplicate.
+    api.post(&format!("/v1/firings/{}/cancel", again.body["id"].as_str().unwrap()), &json!({})).await;
+    let third = rerun(&api, &leases[1]["firing"]).await;
+    assert_eq!(third.body["run"], 2, "{}", third.text);
 }
 
 #[tokio::test]
