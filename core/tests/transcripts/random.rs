@@ -112,6 +112,44 @@ fn a_merge_within_the_grace_is_found() {
     );
 }
 
+#[test]
+#[should_panic = "a failover could have replaced"]
+fn a_merge_within_the_grace_is_found_in_format_11() {
+    let script = "start-at-version 11; settings grace=1s; clock 12:00:00; put a/y every=2s queue=q catch-up=latest in-queue; \
+        clock 12:00:02; tick; clock 12:00:04; tick";
+    replay_with_short_grace(script);
+}
+
+#[test]
+fn in_format_11_a_schedule_is_still_behind_when_it_no_longer_runs_on_every_worker() {
+    let script = "start-at-version 11; clock 12:00:00; put a/z every=2s queue=p every-worker in-queue; clock 12:00:46.002; \
+        workers p added=w,v; put a/z every=2s catch-up=latest in-queue; clock 12:02:20.002; tick; clock 12:02:22.002; tick";
+    (ALL_OPERATIONS.replay)(&script.split("; ").map(String::from).collect::<Vec<_>>());
+}
+
+#[test]
+fn a_dead_letter_without_rows_gets_a_new_number_after_a_cancelled_rerun() {
+    let script = "clock 12:00:00; put b/y; timer b/y set=k delay=1s; clock 12:00:02; tick; timer b/y set=k delay=1h; \
+        recreate; rerun b/y scheduled_at=12:00:01 timer=0; cancel b/y scheduled_at=12:00:01 timer=0 run=1; \
+        rerun b/y scheduled_at=12:00:01 timer=0";
+    let mut runner = silent_runner();
+    script.split("; ").for_each(|line| drop(runner.run(line)));
+    assert_eq!(runner.machine.live_firings().map(|firing| firing.id.run.shown()).collect::<Vec<_>>(), [2]);
+}
+
+#[test]
+#[should_panic = "a restore has lost timers: 1 of 2"]
+fn a_timer_that_a_restore_of_definitions_loses_is_found() {
+    let mut runner = silent_runner();
+    let script = "clock 12:00:00; put b/y; timer b/y set=k delay=1s; clock 12:00:02; tick";
+    script.split("; ").for_each(|line| drop(runner.run(line)));
+    let old = runner.machine.clone();
+    let new =
+        campanile_core::machine::recreate::recreate(&old, old.applied(), old.clock(), old.format_level());
+    runner.run("timer b/y set=other delay=1h");
+    runner.audit.recreated(&runner.machine, &new);
+}
+
 /// The run of 12:00:02 is merged into that of 12:00:14. The one between them is never merged, and starts first.
 const MERGE_AROUND_A_RUN: &str = "clock 12:00:00; put a/y every=2s queue=q catch-up=latest in-queue; \
     clock 12:00:02; tick; put a/y every=12s queue=q priority=1; clock 12:00:12; tick; \

@@ -158,7 +158,14 @@ impl Audit {
             let failed = state.dead_letters().iter().filter(|it| it.timer.0.is_some()).count();
             state.timer_usage().count + (fired + failed) as u64
         };
-        assert_eq!(open(old), open(new), "a restore has lost timers");
+        let is_full = new.dead_letters().iter().count() >= new.capacities().dead_letters;
+        let kept = if is_full { old.timer_usage().count } else { open(old) };
+        assert!(
+            (kept..=open(old)).contains(&open(new)) && new.timer_usage().count >= old.timer_usage().count,
+            "a restore has lost timers: {} of {} are left",
+            open(new),
+            open(old)
+        );
         let rules = Rules::after_recreate(rows, new);
         *self = Self { cases: std::mem::take(&mut self.cases), rules, ..Self::default() };
     }

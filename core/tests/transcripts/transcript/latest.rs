@@ -86,7 +86,11 @@ impl Latest {
                     let window =
                         entry.before.firing(*firing).and_then(|it| it.definition.policy.catch_up.window);
                     let limit = window.unwrap_or(grace).min(grace);
-                    let mut own = self.unserved.iter().filter(|id| job(id) == job(firing)).chain([firing]);
+                    // Before format 12, the runs of all machines counted for their schedule.
+                    let is_own = |id: &&FiringId| {
+                        job(id) == job(firing) || id.uid == firing.uid && !entry.has_format_12()
+                    };
+                    let mut own = self.unserved.iter().filter(is_own).chain([firing]);
                     let is_behind = own.any(|id| row.at.since(id.scheduled_at) >= limit);
                     assert!(is_behind, "a failover could have replaced {firing:?}");
                     self.replacements.insert(*firing, None);
