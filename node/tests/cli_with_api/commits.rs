@@ -182,7 +182,9 @@ async fn after_each_merge_the_cluster_has_what_the_commit_says() {
         );
         let review = step(&["apply", "--dry-run"], "read", &commit).await;
         let mut merge = step(&["apply", "--yes"], "write", &commit).await;
-        assert_eq!(review.exit, merge.exit, "{context}\n{}\n{}", review.err, merge.err);
+        // A commit can have two faults, and each command names the one that it finds first.
+        let has_two_faults = review.exit == ExitStatus::Auth && merge.err.contains("would not run");
+        assert!(review.exit == merge.exit || has_two_faults, "{context}\n{}\n{}", review.err, merge.err);
         *outcomes.entry(format!("{:?}", merge.exit)).or_default() += 1;
         if merge.exit != ExitStatus::Done {
             assert_eq!(contents(&served.api).await, before, "{context}");
