@@ -251,7 +251,7 @@ bench: ui
 	@if $(HAS_BROWSER); then node node/ui/test/speed.js; fi
 
 # LOADS="burst million" runs only these, and CLIENTS=Go,Python only with those.
-# LOADS="teams ten-million schedules" needs no NATS, and 10 GB of memory.
+# LOADS="teams ten-million schedules report" needs no NATS, and 10 GB of memory.
 bench-peers:
 	@[ -n "$(NATS)$(LOADS)" ] || { echo "error: name the peer: make bench-peers NATS=/path/to/nats-server" >&2; exit 2; }
 	@$(if $(BINARY),,echo "Building the release binary (some minutes the first time) ..."; \

@@ -46,6 +46,7 @@ var loads = []load{
 	{name: "ten-million", run: tenMillion, alone: true},
 	{name: "teams", run: teams, alone: true},
 	{name: "schedules", run: millionSchedules, alone: true},
+	{name: "report", run: reportBesideJobs, alone: true},
 }
 
 // results holds the values of each figure, by system.
