@@ -81,9 +81,10 @@ async fn a_leader_whose_disk_hangs_steps_down_and_then_stops() {
     let (new, _) = cluster.next_leader(&proposer).await;
     assert_ne!(new, old);
     let hung = &cluster.nodes[&old];
-    // The watchdog counts a transfer after it has requested it.
+    // The watchdog counts a transfer after it has requested it, which is before the write counts as hanging.
     let counts = poll(|| async {
-        Some(hung.status().watchdogs).filter(|counts| counts.disk_leadership_transfers > 0)
+        Some(hung.status().watchdogs)
+            .filter(|counts| counts.disk_leadership_transfers > 0 && counts.disk_hangs > 0)
     })
     .await;
     assert_eq!((counts.disk_hangs, counts.disk_leadership_transfers), (1, 1));
