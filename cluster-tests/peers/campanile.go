@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 )
@@ -166,6 +167,23 @@ func (s *campanile) schedule(id int, cron string) error {
 
 func (s *campanile) consume(ctx context.Context, received func(delivery), settled func()) {
 	s.work(ctx, func(lease lease) { received(delivery{lease.Payload.ID, lease.Firing, time.Now()}) }, settled)
+}
+
+// recordDelays starts the workers. It returns a function that takes the delays of their jobs so far, in milliseconds.
+func (s *campanile) recordDelays(ctx context.Context) func() []float64 {
+	var lock sync.Mutex
+	var delays []float64
+	s.work(ctx, func(lease lease) {
+		lock.Lock()
+		defer lock.Unlock()
+		delays = append(delays, time.Since(lease.ScheduledAt).Seconds()*1000)
+	}, func() {})
+	return func() (taken []float64) {
+		lock.Lock()
+		defer lock.Unlock()
+		taken, delays = delays, nil
+		return taken
+	}
 }
 
 // confirm calls settled for each started job that has ended in the cluster. An SDK does not tell when its report is

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"sync"
 	"time"
 )
 
@@ -18,22 +17,13 @@ func reportBesideJobs(c *cluster, report report) {
 	must(inParallel(8, 1, schedules, func(id int) error { return c.schedule(id, everySecond) }))
 	ctx, stop := context.WithCancel(context.Background())
 	defer stop()
-	var lock sync.Mutex
-	var delays []float64
-	client.work(ctx, func(lease lease) {
-		lock.Lock()
-		defer lock.Unlock()
-		delays = append(delays, time.Since(lease.ScheduledAt).Seconds()*1000)
-	}, func() {})
+	takeDelays := client.recordDelays(ctx)
 	measure := func(name string, meanwhile func()) {
-		lock.Lock()
-		delays = nil
-		lock.Unlock()
+		takeDelays()
 		for began := time.Now(); time.Since(began) < window; {
 			meanwhile()
 		}
-		lock.Lock()
-		defer lock.Unlock()
+		delays := takeDelays()
 		report(name+": delay p50, ms", quantile(delays, 0.5))
 		report(name+": longest delay, ms", quantile(delays, 1))
 	}

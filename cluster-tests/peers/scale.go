@@ -6,7 +6,6 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 )
 
@@ -19,13 +18,7 @@ func tenMillion(c *cluster, report report) {
 
 	must(c.schedule(0, everySecond))
 	ctx, stop := context.WithCancel(context.Background())
-	var lock sync.Mutex
-	var delays []float64
-	client.work(ctx, func(lease lease) {
-		lock.Lock()
-		defer lock.Unlock()
-		delays = append(delays, time.Since(lease.ScheduledAt).Seconds()*1000)
-	}, func() {})
+	takeDelays := client.recordDelays(ctx)
 	for _, step := range [][2]int{{1, million}, {million + 1, 10 * million}} {
 		first, last := step[0], step[1]
 		rate := perSecond(last-first+1, func() error { return c.setAll(first, last, inAMonth) })
@@ -36,10 +29,9 @@ func tenMillion(c *cluster, report report) {
 	stop()
 	resting := c.resident()
 	report("highest memory of a node while they are set, against its resting memory", slices.Max(c.memory("VmHWM"))/resting)
-	lock.Lock()
+	delays := takeDelays()
 	report("a schedule of every second meanwhile: delay p50, ms", quantile(delays, 0.5))
 	report("a schedule of every second meanwhile: longest delay, ms", quantile(delays, 1))
-	lock.Unlock()
 	report("failover at ten million, s", killLeaders(c, &peak))
 
 	wiped, began := (c.waitForLeader()+1)%3, time.Now()
